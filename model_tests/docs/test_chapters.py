@@ -88,7 +88,7 @@ def test_a_counterexample_shows_where_it_differs(switch: Switch) -> None:
     steps = found.counterexample.steps
     assert sum(not step.is_missing for step in steps) == model.trace_length
     assert f"`{model.expect.removeprefix('violates ')}` is violated" in steps[-1].violation
-    assert any(step.difference is not Difference.SAME for step in steps)
+    assert any(step.is_shown and step.difference is not Difference.SAME for step in steps)
     if model.expect in ("violates NoLoss", "violates RemovalStays"):
         assert any(survivor.is_bad for survivor in steps[-1].files[0].disk)
 

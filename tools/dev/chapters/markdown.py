@@ -96,7 +96,7 @@ def _counterexample(trace: Trace, model: str, pictures: dict[str, str]) -> Itera
     """Yield a table of the steps that matter, and a picture of the last state."""
     rows = ["| state | step | what happens |", "| --- | --- | --- |"]
     for number, step in zip(trace.numbers(), trace.steps, strict=True):
-        if step.is_missing:
+        if step.is_shown and step.is_missing:
             rows.append(f"| **missing** | ~~`{step.action}`~~ | *{step.sentence}* |")
         elif step.is_shown:
             rows.append(f"| {number} | `{step.action}` | {step.sentence} |")

@@ -200,12 +200,15 @@ class _CorrectDesign:
             self._todo[caller] = ["Unlock"] if _is_inside(self._todo[caller]) else []
         elif self._todo[caller][:1] == [before["todo"][caller][0]]:
             self._take(caller, before)
-        if left and left[0] not in self._todo[caller]:
-            return []
         missing = []
-        while self._todo[caller][:1] != list(left[:1]) and self._todo[caller]:
+        while self._comes_before(caller, left):
             missing.append(self._take(caller, before))
         return missing
+
+    def _comes_before(self, caller: Caller, left: Sequence[str]) -> bool:
+        """Return True if the correct program has a step before those that the caller has left."""
+        todo = self._todo[caller]
+        return left[0] in todo and left[0] != todo[0] if left else bool(todo)
 
     def _take(self, caller: Caller, state: State) -> str:
         """Take the next step of a caller. Two steps skip others, as in the specification."""
