@@ -251,7 +251,7 @@ def _print(found: dict[str, Any]) -> None:
     for note in found["notes"]:
         print(plain(note))
     if found["sampled"]:
-        print(f"Only a sample was tried of the {found['sampled']}.")
+        print(f"The tool tried only a sample of the {found['sampled']}.")
     for reason in found["not_judged"]:
         print(colour(f"NOT JUDGED: {plain(reason)}", "note"))
     outcome = {

@@ -185,7 +185,7 @@ class Checker:
             return self._answer()
         except (BackendDied, ProtocolError) as error:
             self._end_host()
-            return Reading(self.NOTHING, f"the adapter, opening the store: {error}")
+            return Reading(self.NOTHING, f"while the store was being opened: {error}")
 
     def forget(self) -> None:
         """Forget all outcomes, so that every crash state is read again."""
@@ -199,7 +199,7 @@ class Checker:
         try:
             found = self._answer()
         except (BackendDied, ProtocolError) as error:  # The adapter worked until it saw this state.
-            found = Reading(self.NOTHING, f"the adapter, opening the store: {error}")
+            found = Reading(self.NOTHING, f"while the store was being opened: {error}")
             self._end_host()
             for left in waiting:
                 if left.directory is not None:
@@ -283,7 +283,7 @@ class Checker:
         try:
             problem = self._write_and_look(directory, view)
         except (BackendDied, ProtocolError) as error:
-            problem = f"used after its recovery: {error}"
+            problem = f"the recovered store failed when it was used: {error}"
         if problem:  # The store may still be open.
             self._end_host()
         return problem
@@ -299,7 +299,7 @@ class Checker:
         self._look(directory)
         again = self._answer()
         if again.error or again.view != seen:
-            return f"opened again it shows {again.error or again.view}, not {seen}"
+            return f"after reopening, the store shows {again.error or again.view}, not {seen}"
         return ""
 
     def _use(self, handle: int, view: View) -> View | str:
@@ -309,13 +309,13 @@ class Checker:
             call = call_of(word, 77, handle)
             reply = replies[call.method] = self.host.ask(call.request(), _LIMIT_S)
             if "error" in reply:
-                return f"after its recovery {word} raised {_shown(reply)}"
+                return f"in the recovered store, {word} raised {_shown(reply)}"
         seen = self._view(replies)
         has_dead = len(seen.dead) - len(view.dead) == ("add_dead_task" in replies)
         sees_all = self._rules.pending_scope != "due_unclaimed"
         has_task = len(seen.pending - view.pending) == 1 or not sees_all
         if not (_is_within(view, seen, self._rules) and has_dead and has_task):
-            return f"after its recovery and two more adds it shows {seen}, not {view} and those"
+            return f"the recovered store showed {view}, but after adding tasks it shows {seen}"
         if "close" in self._methods:
             self.host.ask(StoreCall(handle, "close").request(), _LIMIT_S)
         else:

@@ -49,7 +49,7 @@ class QueueChecker(Checker):
         files = {} if isinstance(left, Path) else left.files()
         size = sum(len(content) for path, content in files.items() if is_log(path))
         if size > self._bytes_max:
-            return f"{size} bytes of log and manifests; the bound is {self._bytes_max}"
+            return f"log and manifests take {size} bytes, but the bound is {self._bytes_max}"
         return super().further(left, view)
 
     def _make(self, handle: int, method: str, *args: object) -> Any:
@@ -64,7 +64,7 @@ class QueueChecker(Checker):
             shown = make("items")
             make("close")
         except (CallError, Failed) as error:
-            return f"used after its recovery: {error}"
+            return f"the recovered queue failed when it was used: {error}"
         return problem or seen(shown)
 
 
@@ -90,7 +90,7 @@ class ClaimingChecker(QueueChecker):
             seq = self._make(handle, "enqueue", _PAYLOAD)
             self._make(handle, "close")
         except (CallError, Failed) as error:
-            return f"used after its recovery: {error}"
+            return f"the recovered queue failed when it was used: {error}"
         added = [(seq, _PAYLOAD)] if isinstance(seq, int) else []
         return replace(view, claimed=tuple(sorted([*view.claimed, *added])))
 
@@ -108,15 +108,15 @@ def _go_on(make: Callable[..., Any], view: QueueView) -> str:
     seq = make("enqueue", _PAYLOAD)
     high = max((it.seq for it in view.items), default=0)
     if isinstance(seq, str):
-        return "" if seq == "FULL" else f"after its recovery enqueue returns {seq}"
+        return "" if seq == "FULL" else f"after the recovery, enqueue returns {seq}"
     if not isinstance(seq, int) or seq <= high:
-        return f"after its recovery an item has the number {seq}, and {high} is in use"
+        return f"after the recovery, a new item gets the number {seq}, although {high} is in use"
     waiting = {it.seq for it in view.items if it.state == "available"} | {seq}
     claimed = make("claim", 60_000)
     if not isinstance(claimed, LeasedItem) or claimed.seq not in waiting:
-        return f"after its recovery claim returns {short(claimed)}, not one of {sorted(waiting)}"
+        return f"after the recovery, claim returns {short(claimed)}, not one of {sorted(waiting)}"
     if (said := make("ack", claimed.seq, claimed.receipt)) != "OK":
-        return f"after its recovery the ack of a claim returns {said}"
+        return f"after the recovery, the ack of a claim returns {said}"
     left = [it for it in make("items") if it.seq not in (seq, claimed.seq)]
     kept = [it for it in view.items if it.seq != claimed.seq]
     return "" if left == kept else f"after an ack it shows {short(left)}, not {short(kept)}"

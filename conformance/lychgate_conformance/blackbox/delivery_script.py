@@ -222,7 +222,7 @@ class QueueScriptHistory(ScriptHistory):
             for seq, it in shown.items()
             if seq in held and oracle.matched(QueueState((held[seq],)), (it,), self.when) is None
         ]
-        return "; ".join(parts) or "items in another order, or one twice"
+        return "; ".join(parts) or "the items are in the wrong order, or one is shown twice"
 
     def second(self, answered: Sequence[Answered], acked: int, seen_at: int) -> QueueScriptHistory:
         return replace(self, answered=answered, initial=self.states(acked), _known={})

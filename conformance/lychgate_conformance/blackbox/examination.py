@@ -99,7 +99,7 @@ class CrashCounts:
     def __str__(self) -> str:
         text = f"{self.states:,} crash states at {self.moments} moments"
         if self.recoveries:
-            text += f", {self.recoveries} recoveries crashed again"
+            text += f", {self.recoveries} recoveries with a second crash"
         if self.successions:
             text += f", {self.successions} kills after which another worker went on"
         return text
@@ -112,7 +112,7 @@ class CrashCounts:
         moments = f"{self.moments} of {self.moments + self.moments_left_out} moments"
         text = f"{self.states:,} crash states were tried, at {moments}"
         stages = [it.value for it in Stage if it in self.sampled]
-        return f"{text}; a sample was taken from the {stages[0]} on" if stages else text
+        return f"{text}; sampling began with the {stages[0]}" if stages else text
 
 
 class Examination:

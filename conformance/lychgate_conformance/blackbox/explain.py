@@ -36,14 +36,17 @@ def explain(failure: CrashFailure) -> str:
         watcher(failure)
     what = "host crash" if failure.host_crash else "process kill"
     if failure.boot > 1:
-        what += " within the recovery of an earlier one"
-    lines = [f"{what}: {problem(failure)}", "history (acknowledged unless said otherwise):"]
+        what += " during the recovery from an earlier one"
+    lines = [
+        f"{what}: {problem(failure)}",
+        "history (each operation was acknowledged, unless it is marked):",
+    ]
     steps = list(history(failure))
     if len(steps) > _HISTORY_MAX:
         steps = [f"… {len(steps) - _HISTORY_MAX} earlier lines", *steps[-_HISTORY_MAX:]]
     lines += _indent(steps)
     if failure.start is not None:
-        lines += ["found by the recovery:", *_indent(crash_state_lines(failure.start))]
+        lines += ["files that the first crash left:", *_indent(crash_state_lines(failure.start))]
     if failure.history.capabilities.uses_path:
         lines += [f"crash state {failure.state.digest()[:16]}:"]
         lines += _indent(crash_state_lines(failure.state))

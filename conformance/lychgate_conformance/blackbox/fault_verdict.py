@@ -150,7 +150,7 @@ def _live_problem(found: Faulted, history: ScriptHistory) -> str:
             return f"after the error had gone, the store could not be opened: {answer(it)}"
     last = [it for it in found.answered[found.over :] if it.word.worker == 1][-1:]
     if isinstance(found.left, Path) and any(it.error is not None for it in last):
-        return f"with its connection lost it does not work again: {last[0].word} {answer(last[0])}"
+        return f"the store stays broken after a disconnect: {last[0].word} {answer(last[0])}"
     violation = history.contradiction()
     if violation is None:
         return ""

@@ -222,7 +222,7 @@ def short_writes(
         size = site.call.result
         cuts = dict.fromkeys((size // 2, size - 1, 9))
         for rank, cut in enumerate(it for it in cuts if 0 < it < size):
-            then = "the rest" if resumes else "none"
+            then = "the rest" if resumes else "nothing more"
             yield Fault(
                 f"{name} {site.when} ({site.role}) writes {cut} of {size} bytes, then {then}",
                 (*site.kind, "short"),

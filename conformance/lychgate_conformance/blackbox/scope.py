@@ -57,7 +57,7 @@ def blind() -> str:
         try:
             taken(os.getpid(), one.fileno()).close()
         except OSError as error:
-            return f"sockets of a process cannot be told apart (pidfd_getfd: {error}): run as root"
+            return f"the suite cannot inspect other sockets (pidfd_getfd: {error}). Run it as root."
     return ""
 
 
@@ -72,4 +72,4 @@ def unseen(capabilities: Capabilities, what: str, lazy: bool = False) -> CaseEnd
         return NotMeasured(why)
     if lazy:
         return NotSupported(f"{what} makes no call on a connection")
-    return NoConnection("uses_path; and no call on a connection to a server was seen")
+    return NoConnection("the backend does not declare uses_path, and made no call to a server")

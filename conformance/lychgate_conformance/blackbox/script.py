@@ -243,7 +243,7 @@ class TaskScriptHistory(ScriptHistory):
             parts.append(f"task {_names(gone)} lost")
         if extra := sorted(it[0] for it in view.pending - best.pending):
             parts.append(f"task {_names(extra)} came back or was never added")
-        return "; ".join(parts) or "dead tasks in another order, or a record twice"
+        return "; ".join(parts) or "the dead tasks are in the wrong order, or one is shown twice"
 
     def second(self, answered: Sequence[Answered], acked: int, seen_at: int) -> TaskScriptHistory:
         initial = self.states(acked, True)
