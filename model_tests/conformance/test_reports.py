@@ -273,6 +273,7 @@ BROKEN_LISTS = {
     "is listed twice": [{"id": "L0-ADD-001", "reason": "a"}, {"id": "L0-ADD-001", "reason": "b"}],
     "no case named": [{"id": "L0-ADD-999", "reason": "a"}],
     "reason: the length is 0": [{"id": "L0-ADD-001", "reason": ""}],
+    'it has no "failures[0].reason" field': [{"id": "L0-ADD-001"}],
 }
 
 

@@ -6,7 +6,7 @@
 
 A run needs hundreds of processes, and starting an interpreter is most of their cost. The server
 imports the standard library, the suite and the engine, which is safe to fork. It imports no other
-backend, so each process runs the backend's import code anew, as a real program would.
+backend, so each process runs the backend's import code again, as a real program would.
 
 The fork server is the parent of the processes, so their ids stay valid until it reaps them. When
 the suite ends for any reason, the server kills all of them.

@@ -131,7 +131,7 @@ class LogQueue(DurableCalls):
     def sound(self) -> None:
         """Reject every call after a failed write, because the disk's content is unknown (L11)."""
         if self.poisoned:
-            raise QueueError("poisoned", "a write failed; open the queue anew")
+            raise QueueError("poisoned", "a write failed; open the queue again")
 
     def clock(self, now_ms: int) -> None:
         self.now_ms = now_ms
