@@ -9,7 +9,7 @@
     litmus/      compares real file systems with the file-system models
     crash/       runs `lychgate crash` on well-known programs, and measures its speed
     bench/, soak/   measure the engine, and test a database under load
-    results/, site/, diagram, page   generate pages
+    results/, site/, diagram   generate pages
     contracts    lets CrossHair check the contracts of the functions without side effects
 
 These tools may import the three installed packages, which import nothing from here.

@@ -70,5 +70,6 @@ def _plan(text: str | None, mutant: str | None) -> RunPlan:
         raise ValueError("name a report, a plan, or a mutant with --mutant")
     kill = shrunk(led(find_mutant(mutant)))
     if kill.finding is None:
-        raise ValueError(f"no run is known that shows {mutant}")
+        hint = f"look for another with `./dev mutants engine {mutant} --search 60`"
+        raise ValueError(f"the known run of {mutant} no longer shows its bug; {hint}")
     return kill.finding.plan
