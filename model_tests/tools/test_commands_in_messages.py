@@ -53,7 +53,7 @@ def _commands() -> list[str]:
         for package in (lychgate, lychgate_conformance, lychgate_tools, dev)
         for path in Path(str(package.__file__)).parent.rglob("*.py")
         for text in _texts(path)
-        for name in COMMAND.finditer(text.replace("{}", "x"))
+        for name in COMMAND.finditer(text.replace("{}", "x").replace("</code>", "`"))
         # Skip the HTML comments that mark generated parts of a page.
         if name[2] in PROGRAM_OF and "-->" not in name[3]
     }

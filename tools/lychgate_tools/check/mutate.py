@@ -438,7 +438,7 @@ def _noticed_in(report: Path) -> dict[str, str]:
         others = {row["mutant"] for row in rows if row["outcome"] != "noticed"}
         return {row["mutant"]: row["noticed_by"] for row in rows if row["mutant"] not in others}
     except (ValueError, KeyError, TypeError) as error:
-        message = f"{report} is not a report of `lychgate mutate --json`"
+        message = f"{report} is not a report of `lychgate mutate` with --json"
         raise UserError(message, ExitCode.USAGE) from error
 
 
