@@ -64,7 +64,9 @@ def test_a_finding_names_the_calls_and_the_fix(
     assert "Add fsync(f.tmp) before call 3." in out and "3  rename f.tmp -> f" in out
     assert err.index("changes the real files") < err.index("saved")
     assert (kept / "1" / "f").read_text() == "old"
-    assert "f is OLD" in page.read_text("utf-8")
+    html = page.read_text("utf-8")
+    assert "f is OLD" in html
+    assert html.index("call 3: <code>rename") < html.index("lacks this call here: fsync of the dir")
 
 
 def test_a_finding_can_be_replayed_without_the_program(

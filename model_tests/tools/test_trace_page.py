@@ -186,6 +186,11 @@ def test_a_content_is_bad_only_if_every_crash_state_with_it_is_bad() -> None:
     assert [survivor.is_bad for survivor in (*f.disk, *g.disk)] == [False, True, False]
 
 
+def test_a_temporary_file_that_comes_back_is_not_blamed() -> None:
+    states = [({"f": b"new"}, False), ({"f": b"old", "f.tmp": b"new"}, True)]
+    assert [it.has_bad_survivor for it in files_of(states[0][0], states, of_file)] == [True, False]
+
+
 def test_a_long_list_of_contents_keeps_the_bad_one_and_says_that_it_is_short() -> None:
     states = [({"f": b"%02d" % number}, number == 19) for number in range(20)]
     (file,) = files_of({"f": b"00"}, states, of_file)

@@ -116,6 +116,7 @@ def test_replay_prints_the_trace_and_writes_its_page(
     ("model", "steps"),
     [
         ("DeadTasksNoFsyncDir", "Rename -FsyncDir"),
+        ("DeadLetterNoRepair", "-Repair Write"),
         ("LockUnlinkedOnRelease", "+UnlinkLock"),
         ("QueueRemoveFirst", "+SkipAddDead"),
     ],
@@ -127,7 +128,7 @@ def test_a_rejected_design_is_drawn_as_its_difference_from_the_correct_one(
     assert main(["check", "--trace", model, "--page", str(page)]) == 0
     assert steps in buttons(page)
     html = page.read_text("utf-8")
-    assert "Broken on purpose." in html and "<del" in html and " is violated." in html
+    assert "Broken on purpose." in html and re.search("<del|Omit", html) and " is violated." in html
     printed = re.findall(r"(?m)^ *(\d+)  (\w+)$", capsys.readouterr().out)
     drawn = re.findall(r'<small>Step (\d+) of .*?"action">(\w+)', html)
     assert printed and printed == drawn[1:], "the page numbers the steps as the text does"

@@ -1,8 +1,8 @@
-"""A report as one HTML file: no network, no other file, readable without scripts and in print.
+"""Turns a report into one HTML file, which needs no network and is readable without scripts.
 
-It shows the verdict in a sentence, the counts per level, every case with what was found, the
-claims, and where and by which suite it was run. The script only hides rows: by verdict and by text.
-`#L1-KILL-007` links to a case; the report as JSON is in the file itself.
+The page shows the verdict, the counts for each level, every case, the backend's capabilities, and
+where the suite has run. The script only filters the cases. An address that ends in `#L1-KILL-007`
+leads to that case. The file also contains the report as JSON.
 """
 
 from __future__ import annotations
@@ -65,7 +65,7 @@ reveal();
 
 
 def as_html(report: Report) -> str:
-    """The whole file."""
+    """Return the whole HTML file."""
     data = json.dumps(as_json(report), ensure_ascii=True).replace("<", "\\u003c")
     title = f"Conformance of {report.backend}"
     body = [
@@ -76,7 +76,8 @@ def as_html(report: Report) -> str:
         *_levels(report),
         *_cases(report),
         *_pairs(
-            "Claims", {name: as_word(it) for name, it in as_mapping(report.capabilities).items()}
+            "Capabilities",
+            {name: as_word(it) for name, it in as_mapping(report.capabilities).items()},
         ),
         *_environment(report),
         f'<script type="application/json" id="report">{data}</script>',
@@ -130,7 +131,7 @@ def _cases(report: Report) -> list[str]:
         "<h2>Cases</h2>",
         f'<form hidden>{boxes}<label>text <input name="text" type="search"></label>',
         '<output aria-live="polite"></output></form>',
-        '<table class="cases"><thead><tr><th scope="col">case</th><th scope="col">promise</th>'
+        '<table class="cases"><thead><tr><th scope="col">case</th><th scope="col">guarantee</th>'
         '<th scope="col">verdict</th><th scope="col">what was found</th></tr></thead><tbody>',
         *(_row(it) for it in report.results),
         "</tbody></table>",
@@ -169,7 +170,7 @@ def _environment(report: Report) -> list[str]:
         "digest of the suite": said["suite"]["digest"],
         "seed": report.seed,
         **said["versions"],
-        "complete": "yes" if report.complete else "no: it was interrupted",
+        "complete": "yes" if report.complete else "no, it was interrupted",
         "seconds": round(report.seconds, 1),
     }
     return _pairs("Run", pairs)

@@ -53,7 +53,14 @@ def files_of(
         disk = tuple(it for it in ordered if it in kept)
         has_more = len(disk) < len(ordered) or (is_sample and len(disk) > 1)
         files.append(File(name, now, disk, notes.get(name, ""), is_sample=has_more))
+    if any(file.has_bad_survivor for file in files if file.cache is not None):
+        # A temporary file that comes back goes along with the damage, but is not its cause.
+        files = [file if file.cache is not None else _without_blame(file) for file in files]
     return tuple(files)
+
+
+def _without_blame(file: File) -> File:
+    return replace(file, disk=tuple(dict.fromkeys(Survivor(it.content) for it in file.disk)))
 
 
 def _order(survivor: Survivor, cache: Content) -> tuple[object, ...]:

@@ -96,7 +96,7 @@ def _card(file: File) -> _Shape:
     if file.disk:
         disk = _row(disk_label(file), file.disk, file.is_sample)
         tone = "durable" if len(file.disk) == 1 else "unsure"
-        tone = "unsafe" if any(survivor.is_bad for survivor in file.disk) else tone
+        tone = "unsafe" if file.has_bad_survivor else tone
         outline = f"M0 {height}h{_WIDTH}v{disk.height - 6}q0 6-6 6H6q-6 0-6-6z"
         parts += [f'<path class="{tone}" d="{outline}"/>', _moved(disk, 0, height)]
         height += disk.height

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Sequence
+from pathlib import Path
 
 from lychgate_conformance.crash.listing import Listing
 from lychgate_conformance.crash.micro_ops import Ack
@@ -15,7 +16,7 @@ from lychgate_conformance.crash.replay import Cut
 from lychgate_conformance.program.findings import Finding, short
 from lychgate_tools.page.disk import files_of
 from lychgate_tools.page.file_contents import of_file
-from lychgate_tools.page.trace import Step, Trace
+from lychgate_tools.page.trace import Difference, Step, Trace
 
 _CALLS_MAX = 30
 _STATES_MAX = 40
@@ -24,13 +25,22 @@ _STATES_MAX = 40
 def trace_of(finding: Finding, words: Sequence[str]) -> Trace:
     """Return the calls that lead to a finding. `words` is the command line of the program."""
     inodes = _inodes(finding)
-    steps = [_step(finding, moment, inodes) for moment in _moments(finding, inodes)]
+    # `missing_syncs` is empty unless these calls alone prevent the damage.
+    gaps = sorted(
+        zip(finding.fix.syncs, finding.missing_syncs(), strict=False), key=lambda it: it[0].at
+    )
+    steps: list[Step] = []
+    for moment in _moments(finding, inodes):
+        while steps and gaps and gaps[0][0].at < moment:
+            sentence = f"The program lacks this call here: {gaps.pop(0)[1]['call']}."
+            steps.append(Step("", "fsync", sentence, steps[-1].files, (), Difference.MISSING))
+        steps.append(_step(finding, moment, inodes))
     left = _contents(finding, finding.cut, inodes)
     files = files_of(left, [(left, False)], of_file)
     damage = finding.problem_of(finding.cut)
     steps.append(Step("", "PowerCut", "The power fails.", files, violation=damage))
     return Trace(
-        f"A power cut while {words[0]} writes",
+        f"A power cut while {Path(words[0]).name} writes",
         tuple(steps),
         verdict=f"{finding.problem} {finding.suggested_fix()}",
         command=f"lychgate crash -- {shlex.join(words)}",
@@ -87,4 +97,7 @@ def _step(finding: Finding, moment: int, inodes: set[int]) -> Step:
     call = finding.run.recording.step_of(moment - 1)
     if call is None:
         return Step("", "Report", "The program reports success.", files)
-    return Step("", short(call).partition(" ")[0], f"The program calls `{short(call)}`.", files)
+    sentence = (
+        f"The program makes its call {finding.run.recording.steps_before(moment)}: `{short(call)}`."
+    )
+    return Step("", short(call).partition(" ")[0], sentence, files)

@@ -21,7 +21,7 @@ from lychgate_tools.check.manifest import TlcModel
 from lychgate_tools.check.spec_dir import Spec
 from lychgate_tools.check.spec_text import Source
 from lychgate_tools.check.trace_text import differences
-from lychgate_tools.page import sources
+from lychgate_tools.page import from_dead_letter, sources
 from lychgate_tools.page.disk import changed_names, files_of, focused
 from lychgate_tools.page.file_contents import of_cells
 from lychgate_tools.page.trace import Difference, Excerpt, File, Piece, Step, Trace, as_sentence
@@ -55,27 +55,49 @@ def trace_of(spec: Spec, model: TlcModel, verdict: TlcVerdict) -> Trace:
     """Return the trace of a verdict that has a counterexample."""
     source = Source(spec.modules())
     replacements = list(_replacements(spec, source, model))
-    steps = _steps(spec, source, model, verdict, replacements)
-    for replacement in replacements:
-        steps = _with_differences(steps, replacement)
-    violation = f"{verdict.violated} is violated."
-    if verdict.loop_to is not None:
-        rest = f"repeats from step {verdict.loop_to}" if verdict.loop_to else "stays in this state"
-        violation = f"{verdict.violated} is violated, because the behaviour {rest} for ever."
-    steps[-1] = replace(steps[-1], violation=violation)
+    if model.module in ("DeadLetter", "DeadLetterBroken"):
+        steps = _dead_letter_steps(spec, source, verdict, replacements)
+    else:
+        steps = _steps(spec, source, model, verdict, replacements)
+        for replacement in replacements:
+            steps = _with_differences(steps, replacement)
+        steps[-1] = replace(steps[-1], violation=_violation(verdict))
+        steps = list(_only_what_matters(steps))
     if home := source.defining(model.module, verdict.violated):
         code = sources.definition(spec, home, verdict.violated)
         steps[-1] = replace(steps[-1], excerpts=(*steps[-1].excerpts, code))
-    about, is_broken = as_sentence(model.about), bool(replacements)
+    about, is_broken = as_sentence(model.about), not model.positive
     found = f"TLC finds that {verdict.violated} is violated in {len(verdict.trace)} steps."
     return Trace(
         f"The counterexample of {model.name}",
-        _only_what_matters(steps),
-        f"This model checks a rejected design. {about}" if is_broken else "",
-        found if is_broken else f"{about} {found}".strip(),
+        tuple(steps),
+        f"This model is meant to fail. {about}" if is_broken else "",
+        found,
         f"lychgate check --trace {model.name}",
         tuple(it.code for it in replacements),
     )
+
+
+def _violation(verdict: TlcVerdict) -> str:
+    if verdict.loop_to is None:
+        return f"{verdict.violated} is violated."
+    rest = f"repeats from step {verdict.loop_to}" if verdict.loop_to else "stays in this state"
+    return f"{verdict.violated} is violated, because the behaviour {rest} for ever."
+
+
+def _dead_letter_steps(
+    spec: Spec, source: Source, verdict: TlcVerdict, replacements: Sequence[_Replacement]
+) -> list[Step]:
+    """Return the steps of DeadLetter.tla, each with its action or with the broken design."""
+    states, actions = [it.values for it in verdict.trace], [it.action for it in verdict.trace[1:]]
+    behaviour, module = from_dead_letter.Behaviour(states, actions), spec.modules()["DeadLetter"]
+    steps = []
+    for step in from_dead_letter.steps(behaviour, module, verdict.violated):
+        code = tuple(it.code for it in replacements)
+        if step.difference is Difference.SAME:
+            code = _action(spec, source, "DeadLetter", step.action, replacements)
+        steps.append(replace(step, excerpts=code))
+    return steps
 
 
 def _only_what_matters(steps: list[Step]) -> tuple[Step, ...]:
@@ -180,17 +202,25 @@ def _steps(
             _sentence(before.values, after.values),
         )
         step = Step(actor, after.action, sentence, _files(after.values, is_judged))
-        replaced = [it for it in replacements if after.action in (it.correct, it.broken)]
-        if replaced:
-            step = replace(step, excerpts=(replaced[0].code,), difference=Difference.EXTRA)
-        elif home := source.defining(model.module, after.action):
-            code = sources.definition(spec, home, after.action)
-            words = re.findall(r"\w+", " ".join(code.lines))
-            used = (it.code for it in replacements if it.correct in words)
-            difference = Difference.EXTRA if home.endswith("Broken") else Difference.SAME
-            step = replace(step, excerpts=(code, *used), difference=difference)
-        steps.append(step)
+        code = _action(spec, source, model.module, after.action, replacements)
+        is_replaced = any(after.action == it.correct for it in replacements)
+        if is_replaced or (source.defining(model.module, after.action) or "").endswith("Broken"):
+            step = replace(step, difference=Difference.EXTRA)
+        steps.append(replace(step, excerpts=code))
     return steps
+
+
+def _action(
+    spec: Spec, source: Source, module: str, name: str, replacements: Sequence[_Replacement]
+) -> tuple[Excerpt, ...]:
+    """Return the definition of an action as TLC has used it, and the replacements that it names."""
+    if replaced := [it.code for it in replacements if name in (it.correct, it.broken)]:
+        return tuple(replaced)
+    if (home := source.defining(module, name)) is None:
+        return ()
+    code = sources.definition(spec, home, name)
+    words = re.findall(r"\w+", " ".join(code.lines))
+    return (code, *(it.code for it in replacements if it.correct in words))
 
 
 def _actor(before: State, after: State) -> str:
@@ -238,10 +268,24 @@ def _files(state: State, is_judged: bool) -> tuple[File, ...]:
     for name, inode in names.items():
         holders = [fd for fd in sorted(state["fs"].get("lk", ())) if descriptors.get(fd) == inode]
         if holders:
-            notes[name] = f"locked through {' and '.join(holders)}"
+            notes[name] = f"locked by {' and '.join(_owner(fd, state) for fd in holders)}"
     cache = {name: inodes[inode]["mem"] for name, inode in names.items()}
     left = ((files, is_judged and _is_bad(files, state)) for files in _crash_states(fs))
-    return files_of(cache, left, lambda _, cells: of_cells(cells), notes)
+    # The specification simplifies what the disk has of the lock file, so we do not show that.
+    return tuple(
+        replace(file, disk=()) if file.name == "lock" or file.name.endswith("no name") else file
+        for file in files_of(cache, left, lambda _, cells: of_cells(cells), notes)
+    )
+
+
+def _owner(fd: str, state: State) -> str:
+    """Name the workers that have a descriptor. Each has one, or one for each of its threads."""
+    workers = [
+        worker
+        for worker, held in sorted(mapping(state.get("lock", ())).items())
+        if fd == held or (isinstance(held, Fn) and fd in held.values())
+    ]
+    return " and ".join(workers) or f"descriptor {fd}"
 
 
 def _entries(directory: Any) -> dict[str, int]:

@@ -45,6 +45,10 @@ class File:
     is_sample: bool = field(default=False, compare=False)
     """A power cut may leave further contents, which `disk` does not list."""
 
+    @property
+    def has_bad_survivor(self) -> bool:
+        return any(survivor.is_bad for survivor in self.disk)
+
 
 @dataclass(frozen=True)
 class Excerpt:

@@ -63,10 +63,10 @@ def _table(lesson: Lesson) -> str:
     """Return a table that says on which file systems each answer is possible."""
     found = possible(lesson)
     head = "".join(f'<th scope="col">{name}</th>' for name in found)
-    head = f"<thead><tr><td></td>{head}</tr></thead>" if lesson.cut in _CUTS else ""
+    head = f"<thead><tr><td>Can it happen?</td>{head}</tr></thead>"
     rows = ""
     for answer in lesson.answers:
-        word = f"{_sign(answer)}<span> possible</span>"
+        word = f"{_sign(answer)}&nbsp;yes"
         yes = f'<td class="{"good" if answer.is_good else "bad"}">{word}</td>'
         cells = (yes if answer in it else '<td class="quiet">no</td>' for it in found.values())
         rows += f'<tr><th scope="row">{escape(answer.label)}</th>{"".join(cells)}</tr>'

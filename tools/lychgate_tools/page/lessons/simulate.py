@@ -83,14 +83,12 @@ def trace_of(lesson: Lesson) -> Trace:
         steps.append(Step("", "power cut", "The power fails.", files))
     at = len(steps) - 1
     if lesson.cut == "any":
-        at = next(n for n, it in enumerate(steps) if any(_has_bad(file) for file in it.files))
-        violation = "A power cut after this call may leave a content that is marked with a cross."
+        at = next(
+            n for n, it in enumerate(steps) if any(file.has_bad_survivor for file in it.files)
+        )
+        violation = "A power cut after this call can destroy the file. The crosses show how."
     steps[at] = replace(steps[at], violation=violation)
     return Trace(lesson.title, tuple(steps), _mistake(lesson))
-
-
-def _has_bad(file: File) -> bool:
-    return any(survivor.is_bad for survivor in file.disk)
 
 
 def _mistake(lesson: Lesson) -> str:
