@@ -134,6 +134,14 @@ def test_a_rejected_design_is_drawn_as_its_difference_from_the_correct_one(
     assert printed and printed == drawn[1:], "the page numbers the steps as the text does"
 
 
+def test_a_step_that_another_program_shares_is_not_called_extra(tmp_path: Path) -> None:
+    """The broken `sync` only fsyncs the name, but so does the correct creation of a log."""
+    page = tmp_path / "p.html"
+    assert main(["check", "--trace", "WalNoFsync", "--page", str(page)]) == 0
+    assert "FsyncCopy FsyncName" in buttons(page)
+    assert "<del" in page.read_text("utf-8").partition('<ol class="steps">')[0]
+
+
 @pytest.mark.slow
 def test_a_failed_case_becomes_a_page(tmp_path: Path) -> None:
     try:

@@ -15,6 +15,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from difflib import SequenceMatcher
 from itertools import pairwise, product
+from operator import eq
 from typing import Any, NamedTuple
 
 from lychgate_tools.check.manifest import TlcModel
@@ -33,6 +34,7 @@ State = Mapping[str, Any]
 _Cells = tuple[str, ...]
 
 _CHANGES_MAX = 8
+_SEQUENCE = r'<<(?:"\w+",?\s*)*>>'
 _KNOWN = {
     "present": "is acknowledged",
     "absent": "must be absent from now on",
@@ -49,6 +51,8 @@ class _Replacement(NamedTuple):
     code: Excerpt
     programs: tuple[list[str], list[str]]
     """The steps that each of the two lists. Both lists are empty if they are no programs."""
+    others: Sequence[list[str]] = ()
+    """The other lists of steps in the module of the correct definition."""
 
 
 def trace_of(spec: Spec, model: TlcModel, verdict: TlcVerdict) -> Trace:
@@ -66,13 +70,15 @@ def trace_of(spec: Spec, model: TlcModel, verdict: TlcVerdict) -> Trace:
     if home := source.defining(model.module, verdict.violated):
         code = sources.definition(spec, home, verdict.violated)
         steps[-1] = replace(steps[-1], excerpts=(*steps[-1].excerpts, code))
-    about, is_broken = as_sentence(model.about), not model.positive
+    about = as_sentence(model.about)
+    # A few models that fail show a limit of the correct design, and their descriptions say so.
+    is_broken = not model.positive and not re.match("A (known )?limit", about)
     found = f"TLC finds that {verdict.violated} is violated in {len(verdict.trace)} steps."
     return Trace(
         f"The counterexample of {model.name}",
         tuple(steps),
         f"This model is meant to fail. {about}" if is_broken else "",
-        found,
+        found if is_broken else f"{about} {found}".strip(),
         f"lychgate check --trace {model.name}",
         tuple(it.code for it in replacements),
     )
@@ -126,7 +132,11 @@ def _replacements(spec: Spec, source: Source, model: TlcModel) -> Iterator[_Repl
         old = sources.definition(spec, old_home, correct)
         code = sources.changed(old, [re.sub(rf"^{broken}\b", correct, it) for it in new.lines])
         before, after = (list(_program(source, model.module, it)) for it in (correct, broken))
-        yield _Replacement(correct, broken, code, (before, after) if before else ([], []))
+        bodies = (
+            it for name, (_, it) in source.modules[old_home].definitions.items() if name != correct
+        )
+        others = [re.findall(r"\w+", it) for it in re.findall(_SEQUENCE, " ".join(bodies))]
+        yield _Replacement(correct, broken, code, (before, after) if before else ([], []), others)
 
 
 def _program(source: Source, module: str, name: str) -> Iterator[str]:
@@ -134,7 +144,7 @@ def _program(source: Source, module: str, name: str) -> Iterator[str]:
     body = source.modules[source.defining(module, name) or module].definitions[name][1]
     for part in body.split("\\o"):
         part = part.strip()
-        if re.fullmatch(r'<<("\w+",?\s*)*>>', part):
+        if re.fullmatch(_SEQUENCE, part):
             yield from (it for it in re.findall(r"\w+", part) if source.defining(module, it))
         elif part.isidentifier() and source.defining(module, part):
             yield from _program(source, module, part)
@@ -149,12 +159,18 @@ def _with_differences(steps: list[Step], replacement: _Replacement) -> list[Step
     for tag, old, old_end, new, new_end in opcodes:
         if tag == "equal":
             continue
-        before, inserted = broken[:new][-1:], broken[new:new_end]
+        before, missing, inserted = broken[:new][-1:], correct[old:old_end], broken[new:new_end]
+        pattern = before + inserted + broken[new_end:][:1]
+        # A trace does not say which program takes a step, so the pattern must fit only this one.
+        if not pattern or any(_starts(it, pattern, len(pattern)) for it in replacement.others):
+            continue
         for actor in {step.actor for step in steps}:
             own = [n for n, step in enumerate(steps) if step.actor == actor and not step.is_missing]
-            for at in _places([steps[n].action for n in own], before, inserted, broken[new_end:]):
-                gaps[own[at]] = correct[old:old_end]
-                extra.update(own[at : at + len(inserted)])
+            # The trace may end in the middle of the pattern.
+            for start in _starts([steps[n].action for n in own], pattern, len(before) + 1):
+                rest = own[start + len(before) :]
+                gaps[rest[0]] = missing
+                extra.update(rest[: len(inserted)])
     found: list[Step] = []
     code = (replacement.code,)
     for index, step in enumerate(steps):
@@ -169,17 +185,10 @@ def _with_differences(steps: list[Step], replacement: _Replacement) -> list[Step
     return found
 
 
-def _places(
-    taken: list[str], before: list[str], inserted: list[str], rest: list[str]
-) -> Iterator[int]:
-    """Yield each index of `taken` at which `inserted` follows `before` and precedes `rest`."""
-    if not (before or inserted or rest):
-        return
-    wanted = before + inserted + rest[:1]
-    for start in range(len(taken) - len(before)):
-        found = taken[start : start + len(wanted)]
-        if found == wanted[: len(found)]:  # The trace may end in the middle.
-            yield start + len(before)
+def _starts(actions: list[str], pattern: list[str], length_min: int) -> list[int]:
+    """Return each index at which the pattern begins, and at least `length_min` actions are left."""
+    starts = range(len(actions) - length_min + 1)
+    return [n for n in starts if all(map(eq, actions[n:], pattern))]
 
 
 # --- the steps --------------------------------------------------------------------------------
@@ -236,12 +245,12 @@ def _actor(before: State, after: State) -> str:
 def _sentence(before: State, after: State) -> str:
     if "fs" not in after:
         changes = [
-            f"`{name}{path}` becomes `{render(new)}`"
+            f"`{name}{path}` becomes `{render(new)}`."
             for name in sorted(after)
             for path, _, new in differences(before[name], after[name])
         ]
-        more = ["others change as well"] * (len(changes) > _CHANGES_MAX)
-        return as_sentence(", and ".join(changes[:_CHANGES_MAX] + more))
+        more = ["Other values change as well."] * (len(changes) > _CHANGES_MAX)
+        return " ".join(changes[:_CHANGES_MAX] + more)
     sentences = [
         f"The call `{new}` begins." if new else f"The call `{old}` ends."
         for path, old, new in differences(before.get("job"), after.get("job"))
