@@ -95,7 +95,7 @@ def test_a_terminal_waits_for_the_guess(
         def isatty(self) -> bool:
             return True
 
-        def readline(self, size: int = -1, /) -> str:  # type: ignore[override]
+        def readline(self, size: int = -1, /) -> str:  # type: ignore[override]  # It reads text.
             assert "Question:" in screen.getvalue() and "Answer:" not in screen.getvalue()
             return guess
 

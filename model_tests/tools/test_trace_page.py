@@ -198,6 +198,12 @@ def test_a_long_list_of_contents_keeps_the_bad_one_and_says_that_it_is_short() -
     assert draw.describe([file]).endswith("or others.")
 
 
+def test_all_parts_of_a_write_make_one_picture() -> None:
+    states = [({"f": b"abcd"[:length]}, False) for length in range(5)]
+    text = draw.describe(files_of({"f": b"abcd"}, states, of_file))
+    assert text.endswith("may leave: abcd; or empty; or only a part.")
+
+
 def test_a_line_after_a_fragment_is_no_record() -> None:
     assert of_cells(["a<", "a>", "b<"]) == (A, TORN)
     assert of_cells(["b<", "a<", "a>"]) == (TORN, Piece("damaged", "a"))

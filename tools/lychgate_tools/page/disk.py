@@ -38,7 +38,18 @@ def files_of(
     can_blame = len(names) == 1 or not all(is_bad for _, is_bad in states)
 
     def content(name: str, raw: Raw | None) -> Content:
-        return None if raw is None else read(name, raw)
+        if raw is None:
+            return None
+        pieces, whole = read(name, raw), cache.get(name, raw)
+        is_prefix = isinstance(raw, bytes) and isinstance(whole, bytes) and whole.startswith(raw)
+        if (
+            is_prefix
+            and pieces
+            and pieces[-1].kind == "data"
+            and pieces[-1] not in read(name, whole)
+        ):
+            return (*pieces[:-1], Piece("data", "only a part"))  # All lengths make one picture.
+        return pieces
 
     files = []
     for name in names:

@@ -19,7 +19,7 @@ from lychgate_conformance.crash.state_sets import SetLimits
 from lychgate_conformance.mutants import all_mutants
 from lychgate_tools.page.disk import changed_names, files_of, focused
 from lychgate_tools.page.file_contents import of_file
-from lychgate_tools.page.trace import File, Step, Trace, as_sentence
+from lychgate_tools.page.trace import File, Step, Trace
 
 _LIMITS = SetLimits(states_max=2_000, sample=200)
 _MUTANTS = "lychgate_conformance.mutants:"
@@ -33,13 +33,15 @@ def trace_of(failure: CrashFailure, backend: str, case_id: str) -> Trace:
     action, event = ("PowerCut", "The power fails.")
     if not failure.host_crash:
         action, event = "Kill", "The backend is killed."
-    verdict = as_sentence(problem(failure))
+    verdict = f"A new process finds this damage after the crash: {problem(failure)}."
     steps.append(Step("", action, event, files, violation=verdict))
     bugs = [it.bug for it in all_mutants() if _MUTANTS + it.name == backend]
     return Trace(
         f"The case {case_id} fails",
         _only_what_matters(steps),
-        f"This backend is a mutant with this bug: {bugs[0]}." if bugs else "",
+        f"This backend is a mutant, which has this bug: {bugs[0].removesuffix('.')}."
+        if bugs
+        else "",
         verdict,
         f"lychgate conform {backend} --case {case_id}",
     )
@@ -75,6 +77,9 @@ def _only_what_matters(steps: list[Step]) -> tuple[Step, ...]:
     cache = {file.name: file.cache for file in steps[-2].files}
     left = {file.name: file.cache for file in steps[-1].files}
     names = {name for name in {*cache, *left} if cache.get(name) != left.get(name)}
+    # A temporary file matters if it has become one of these files.
+    contents = {cache.get(name) for name in names} - {None, ()}
+    names |= {file.name for step in steps for file in step.files if file.cache in contents}
     names = names or {file.name for step in steps for file in step.files}
     shown = [steps[0]]
     for before, step in zip(steps, steps[1:], strict=False):
