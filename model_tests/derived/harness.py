@@ -20,6 +20,7 @@ with the same class. `./dev walk` does that for the machines in `dev.walk.bindin
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cache, wraps
@@ -68,10 +69,10 @@ class Model(EngineBinding):
             name: method.parameters
             for name, method in getmembers(machine, lambda it: hasattr(it, "parameters"))
         }
-        self._rules = {rule.title().replace("_", ""): rule for rule in self._parameters}
+        self.rules = {rule.title().replace("_", ""): rule for rule in self._parameters}
         signatures = {
             action: [machine.sets[it] for it in self._parameters[rule] if it != THEN]
-            for action, rule in self._rules.items()
+            for action, rule in self.rules.items()
         }
         super().__init__(graph.load(spec.modules(), model.module, config, signatures), config)
         self.name = name
@@ -83,12 +84,12 @@ class Model(EngineBinding):
         """For each action, the states that allow it. Those near the initial state come first."""
         for state in self._reached_by:
             for action in dict.fromkeys(it.split()[0] for it, _ in self.graph.edges[state]):
-                self.states_by_action.setdefault(self._rules[action], []).append(state)
+                self.states_by_action.setdefault(self.rules[action], []).append(state)
 
     def edge(self, label: str, target: int) -> Edge:
         if label not in self._calls:
             action, arguments = label.split(" ", 1)
-            rule, values = self._rules[action], cast(tuple[Any, ...], parse(arguments))
+            rule, values = self.rules[action], cast(tuple[Any, ...], parse(arguments))
             self._calls[label] = rule, dict(zip(self._parameters[rule], values, strict=False))
         rule, given = self._calls[label]
         then = {THEN: target} if THEN in self._parameters[rule] else {}
@@ -244,6 +245,8 @@ class Share(NamedTuple):
     model: str
     taken: int
     edges: int
+    actions: Mapping[str, Mapping[str, int]] = {}
+    """After random examples, this has the numbers "taken" and "edges" for each action."""
 
     def __str__(self) -> str:
         share = f"{self.taken / self.edges:.1%}"
@@ -277,7 +280,12 @@ def run_examples(machine: type[Twin], name: str, examples: int, **options: Any) 
         for label, target in out
         if target != source
     }
-    return Share(name, len({edge for edge in taken if edge[0] != edge[2]}), len(edges))
+    moves = Counter(rule for source, rule, target in set(taken) if target != source)
+    actions = {
+        action: {"taken": moves[model.rules[action]], "edges": count}
+        for action, count in Counter(action for _, action, _ in edges).items()
+    }
+    return Share(name, moves.total(), len(edges), actions)
 
 
 def walk_every_edge(machine: type[Twin], name: str) -> Share:

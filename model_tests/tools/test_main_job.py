@@ -75,8 +75,8 @@ def test_a_failed_check_outweighs_one_that_could_not_run() -> None:
 @pytest.mark.parametrize("code", [1, 2, 3, 4, 77])
 def test_the_verdict_names_each_part_that_did_not_pass(code: int) -> None:
     passed, other = PartOutcome(PARTS[0], 0, "", 0), PartOutcome(PARTS[1], code, "", 0)
-    assert main_job.verdict([passed, passed]) == "All 2 parts passed."
-    assert main_job.verdict([passed, other]) == f"1 of 2 parts did not pass: {PARTS[1].name}."
+    assert main_job.verdict([passed, passed], []) == "All 2 parts passed."
+    assert main_job.verdict([passed, other], []) == f"1 of 2 parts did not pass: {PARTS[1].name}."
 
 
 def test_the_last_line_says_what_a_machine_without_strace_left_out() -> None:
@@ -99,29 +99,45 @@ def test_a_summary_counts_only_what_went_as_expected() -> None:
     ]
     report = {"models": models, "dead_actions": [], "tlc": "TLC 2.19", "spec": "/my/spec"}
     said = main_job.summarise(report)
-    assert said.startswith("1 models hold, and 2 rejected") and "TLC 2.19 in /my/spec" in said
+    assert said.startswith("1 model held, and 2 broken designs") and "TLC 2.19 in /my/spec" in said
     models[0]["problems"] = ["it violates an invariant"]
     said = main_job.summarise(report)
-    assert said.startswith("0 models hold") and "1 models do NOT give" in said
+    assert said.startswith("0 models held") and "1 model did NOT give" in said
     machine = {"machine": "M", "examples": 5, "failure": "", "taken": 30, "edges": 1000}
     assert "30 of 1,000 edges" in main_job.summarise(machine)
-    assert "has left" in main_job.summarise({"machine": "M", "failure": "live differs"})
+    assert "differs from" in main_job.summarise({"machine": "M", "failure": "live differs"})
     walked = {"models": [{"edges": 1200, "walked": 1100}], "not_walked": {}}
     assert "only 1,100 of 1,200 edges" in main_job.summarise(walked)
     assert main_job.summarise({"counts": {"pass": 3, "fail": 0}}) == "3 pass"
+    assert main_job.summarise([{"verdict": "confirmed"}] * 2) == "2 confirmed"
 
 
-def test_a_run_begins_with_a_crash(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """D10, D17: the simulator finds the loss now, and finds none in the sound store."""
-    main_job.show_crash(tmp_path)
-    assert "broke the engine on purpose" in capsys.readouterr().out
-    assert "<html" in (tmp_path / "crash.html").read_text(encoding="utf-8")
+@pytest.mark.parametrize("everything", [[], ["--all"]])
+def test_a_run_whose_parts_crash_ends_with_a_page_that_has_checked_nothing(
+    everything: list[str],
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    """Each part ends with Python's exit code 1, which must not count as a failed check."""
+    monkeypatch.setattr(main_job, "_MODULES", dict.fromkeys(main_job._MODULES, "no_such_module"))
+    monkeypatch.setattr("lychgate_tools.tlc.toolchain.find", lambda: None)
+    monkeypatch.delenv("COLUMNS", raising=False)
+    (tmp_path / "index.html").write_text("the verdicts of an earlier run")
+    assert dev(["run", "--report", str(tmp_path), *everything]) == ExitCode.FAULT
+    *_, handoff, _, _, last = capsys.readouterr().out.splitlines()
+    assert handoff.startswith("5. Handoff") and handoff.count("not checked") == 3
+    assert last.endswith(str(tmp_path / "index.html"))
+    html = (tmp_path / "index.html").read_text(encoding="utf-8")
+    assert html.count("? not checked") == 18 and "No module named no_such_module" in html
 
 
 @pytest.mark.slow
 def test_ctrl_c_ends_the_run_and_all_that_it_has_started(tmp_path: Path) -> None:
     """No process is left, whatever sessions the children have made."""
     reports = tmp_path / "reports"
+    reports.mkdir()
+    (reports / "index.html").write_text("the verdicts of an earlier run")
     job = subprocess.Popen(
         [sys.executable, "-m", "dev.cli", "run", "--report", str(reports)],
         env={**os.environ, "MARK": str(tmp_path), "PYTHONPATH": os.pathsep.join(sys.path)},
@@ -136,6 +152,7 @@ def test_ctrl_c_ends_the_run_and_all_that_it_has_started(tmp_path: Path) -> None
     assert (job.returncode, err.splitlines()[-1]) == (130, b"./dev: interrupted")
     assert b"Traceback" not in err
     assert processes_below(tmp_path) == []
+    assert not (reports / "index.html").exists()
 
 
 def test_a_summary_of_mutants_shows_gaps_and_unreviewed_survivors() -> None:

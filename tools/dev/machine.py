@@ -1,7 +1,7 @@
-"""`./dev machine`: Hypothesis runs the twin of a TLA+ module against the real code.
+"""`./dev machine` lets Hypothesis test the real code against the state graph of a TLA+ model.
 
 Each example begins deep in TLC's state graph, and then takes random steps that the graph allows.
-The command reports the share of the graph's edges that were taken. `./dev walk` takes them all.
+The command reports how many of the graph's edges the examples took. `./dev walk` takes them all.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from dev.walk import bindings
 from lychgate_tools.check import manifest
 from lychgate_tools.check.spec_dir import own_spec
 from lychgate_tools.options import positive
-from lychgate_tools.ui import ExitCode, Progress, UserError, print_json
+from lychgate_tools.ui import ExitCode, Progress, UserError, counted, print_json
 
 EXAMPLE = """./dev machine
   ./dev machine DeadLetterTasks --examples 5000"""
@@ -21,10 +21,18 @@ EXAMPLE = """./dev machine
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
-        "model", nargs="?", default="DeadLetter", metavar="MODEL", help="default: DeadLetter"
+        "model",
+        nargs="?",
+        default="DeadLetter",
+        metavar="MODEL",
+        help="the model (default: DeadLetter)",
     )
     parser.add_argument(
-        "--examples", type=positive, default=300, metavar="N", help="behaviours (default: 300)"
+        "--examples",
+        type=positive,
+        default=300,
+        metavar="N",
+        help="run N random examples (default: 300)",
     )
 
 
@@ -33,7 +41,9 @@ def run(args: argparse.Namespace) -> int:
     if model.module not in bindings.MACHINES or not model.positive:
         modules = ", ".join(bindings.MACHINES)
         raise UserError(
-            f"{model.name} has no machine: name a model of {modules} that holds", ExitCode.USAGE
+            f"{model.name} has no Hypothesis machine; name a model that holds, "
+            f"and whose module is one of these: {modules}",
+            ExitCode.USAGE,
         )
     harness, machine = bindings.machine(model.module)
     report = {"machine": model.name, "examples": args.examples, "failure": ""}
@@ -43,14 +53,14 @@ def run(args: argparse.Namespace) -> int:
         progress.update(1, "the examples run")
         try:
             share = harness.run_examples(machine, model.name, args.examples)
-            report |= {"taken": share.taken, "edges": share.edges}
+            report |= {"taken": share.taken, "edges": share.edges, "actions": share.actions}
         except Exception as error:  # Hypothesis has added the shrunk steps to it as notes.
             report["failure"] = "".join(traceback.format_exception(error))
     if args.json:
         print_json(report)
     elif report["failure"]:
-        print(f"{report['failure']}The code has left the behaviours of {model.name}.")
+        print(f"{report['failure']}The code differs from the model {model.name}.")
     else:
-        print(f"In {args.examples:,} examples, the code took the steps of the specification.")
+        print(f"In {counted(args.examples, 'example')}, the code matched the specification.")
         print(f"{share} Left out: the other edges (./dev walk {model.name}).")
     return ExitCode.SHORT if report["failure"] else ExitCode.OK

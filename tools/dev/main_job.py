@@ -1,8 +1,8 @@
 """`./run` checks the specification, runs the Hypothesis machine, and then the conformance suite.
 
 Each part is a command that a person could type. The parts run as child processes, one after the
-other, or two at a time with --all. A line appears for each part as it ends. The last lines say
-whether everything passed, and what was left out.
+other, or two at a time with --all. A line appears for each part as it ends. The run ends with a
+table of the five protocols and their verdicts, which it also writes as a page.
 """
 
 from __future__ import annotations
@@ -17,15 +17,29 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections import Counter
 from collections.abc import Generator, Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
+from dev.verdicts import judge, page
+from dev.verdicts.protocols import PROTOCOLS
+from lychgate_conformance.harness.case import QUICK, case_of
 from lychgate_tools.check.spec_dir import locate, reports_dir
 from lychgate_tools.tlc import toolchain
-from lychgate_tools.ui import ExitCode, Progress, UserError, colour, print_json, seconds, wrapped
+from lychgate_tools.ui import (
+    ExitCode,
+    Progress,
+    UserError,
+    colour,
+    counted,
+    print_json,
+    seconds,
+    table,
+    wrapped,
+)
 
 EXAMPLE = "./dev run --report reports /mnt/disk-under-test"
 _WORST_FIRST = (
@@ -41,8 +55,9 @@ _WORDS: dict[int, str] = {
     ExitCode.INCONCLUSIVE: "NOT MEASURED",
     ExitCode.INTERRUPTED: "INTERRUPTED",
 }
-_GRACE_S = 1.2  # what children get for their clean-up after Ctrl-C
-_MARK = "LYCHGATE_RUN"
+_GRACE_S = 1.2  # After Ctrl-C, children have this long to clean up.
+_RUN_ID = "LYCHGATE_RUN"
+PAGE = "index.html"
 
 # The mutants of these modules take minutes. `./test --all` tries those of the other modules.
 MANY_MUTANTS = ("Sql", "Delivery", "MCDeadTasks", "MCLock", "Queue", "Wal", "DeadLetter")
@@ -55,7 +70,7 @@ _NO_STRACE = (
 
 @dataclass(frozen=True)
 class JobPart:
-    """A command line, the name of its report, and the seconds that it usually takes."""
+    """A part has a command line, the name of its report, and the seconds that it usually takes."""
 
     name: str
     command: tuple[str, ...]
@@ -69,14 +84,18 @@ class PartOutcome:
     code: int
     summary: str
     seconds: float
+    report: judge.Report | None = None
+
+
+_MACHINE = JobPart("the Hypothesis machine runs the core", ("./dev", "machine"), "machine.json", 40)
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
-        "directory", nargs="?", metavar="DIR", help="where the backends keep their files"
+        "directory", nargs="?", metavar="DIR", help="let the backends keep their files here"
     )
     parser.add_argument("--all", action="store_true", help="check everything, which takes hours")
-    parser.add_argument("--report", metavar="DIR", help="where the reports go")
+    parser.add_argument("--report", metavar="DIR", help="write the page and the reports here")
 
 
 def run(args: argparse.Namespace) -> int:
@@ -87,8 +106,7 @@ def run(args: argparse.Namespace) -> int:
         if not has_strace:
             print(_NO_STRACE, file=sys.stderr, flush=True)
         toolchain.find()  # Download TLC and Java once, here, where the user sees what is fetched.
-        if not args.json:
-            show_crash(reports)
+        (reports / PAGE).unlink(missing_ok=True)  # An interrupted run must not leave old verdicts.
         chosen = all_parts(directory) if args.all else main_parts(directory, has_strace)
         at_once = 2 if args.all else 1
         outcomes = []
@@ -98,23 +116,48 @@ def run(args: argparse.Namespace) -> int:
                 if not args.json:
                     _print_outcome(outcome)
     code = worst([outcome.code for outcome in outcomes])
-    omitted = left_out(args.all, has_strace)
+    found = reports_of(outcomes, has_strace)
+    rows = judge.rows(found)
+    overall, omitted = verdict(outcomes, rows), left_out(args.all, has_strace)
+    html = page.render(found, [_for_page(it) for it in outcomes], overall, omitted, reports)
+    (reports / PAGE).write_text(html, encoding="utf-8")
     if args.json:
-        listed = [_as_json(outcome, reports) for outcome in outcomes]
         print_json(
-            {"schema": "lychgate-all-1", "exit_code": code, "parts": listed, "left_out": omitted}
+            {
+                "schema": "lychgate-all-1",
+                "exit_code": code,
+                "parts": [_as_json(outcome, reports) for outcome in outcomes],
+                "protocols": {row.name: _statuses(row) for row in rows},
+                "left_out": omitted,
+                "page": str(reports / PAGE),
+            }
         )
     else:
-        print(f"\nThe reports are in {_short(reports)}.")
-        print("\n".join(wrapped(f"{verdict(outcomes)} {omitted}")))
+        print("", *wrapped(f"{overall} {omitted}"), "", sep="\n")
+        print(table(("protocol", *judge.CHECKS), [(row.name, *row.verdicts) for row in rows]))
+        print(f"\nThe details and the counterexamples are on this page: {_short(reports / PAGE)}")
     return code
 
 
-def verdict(outcomes: Sequence[PartOutcome]) -> str:
-    """Return one sentence that says whether all parts passed, or names those that did not."""
+def reports_of(outcomes: Sequence[PartOutcome], has_strace: bool) -> judge.Reports:
+    """Return the reports on which the verdicts about the five protocols rest."""
+    by_name = {outcome.part.report: outcome.report for outcome in outcomes}
+    return judge.Reports(
+        by_name["check.json"], by_name["machine.json"], by_name["disk.json"], has_strace
+    )
+
+
+def verdict(outcomes: Sequence[PartOutcome], rows: Sequence[judge.Row]) -> str:
+    """Say whether all parts passed and checked every protocol, or name those that did not pass."""
     failed = [outcome.part.name for outcome in outcomes if outcome.code != ExitCode.OK]
     if failed:
-        return f"{len(failed)} of {len(outcomes)} parts did not pass: {', '.join(failed)}."
+        return f"{len(failed)} of {len(outcomes)} parts did not pass: {'; '.join(failed)}."
+    statuses = [it.status for row in rows if row.protocol for it in row.verdicts]
+    if incomplete := sum(status is not judge.Status.PASSED for status in statuses):
+        return (
+            f"All {len(outcomes)} parts passed, but they left {incomplete} of the {len(statuses)} "
+            "verdicts on the protocols incomplete."
+        )
     return f"All {len(outcomes)} parts passed."
 
 
@@ -129,6 +172,15 @@ def left_out(everything: bool, has_strace: bool) -> str:
     )
 
 
+def _statuses(row: judge.Row) -> dict[str, str]:
+    return {check: it.status.value for check, it in zip(judge.CHECKS, row.verdicts, strict=True)}
+
+
+def _for_page(outcome: PartOutcome) -> page.Part:
+    name, command, report = outcome.part.name, outcome.part.command, outcome.part.report
+    return page.Part(name, outcome.code == ExitCode.OK, outcome.summary, as_typed(command), report)
+
+
 def _as_json(outcome: PartOutcome, reports: Path) -> dict[str, Any]:
     return {
         "name": outcome.part.name,
@@ -141,12 +193,16 @@ def _as_json(outcome: PartOutcome, reports: Path) -> dict[str, Any]:
 
 def main_parts(directory: Path, has_strace: bool) -> list[JobPart]:
     """Return the parts of a first run, which together take two to three minutes."""
-    levels = () if has_strace else ("--level", "0", "--level", "1")
+    cases = [
+        case.id
+        for case in map(case_of, sorted(QUICK.union(*(it.cases for it in PROTOCOLS))))
+        if case.profile == "tasks" and (has_strace or case.level <= judge.LAST_LEVEL_WITHOUT_STRACE)
+    ]
     check = ("lychgate", "check", "--main")
-    suite = _conform("disk", directory, 20, "--quick", *levels)
+    suite = _conform("disk", directory, 35, *(f"--case={case}" for case in cases))
     return [
         JobPart("TLC checks the specification", check, "check.json", 70),
-        JobPart("the Hypothesis machine runs the core", ("./dev", "machine"), "machine.json", 40),
+        _MACHINE,
         replace(suite, name="the conformance suite tests the disk backend"),
     ]
 
@@ -166,6 +222,7 @@ def all_parts(directory: Path) -> list[JobPart]:
         *(_mutate(modules[name]) for name in MANY_MUTANTS),
         *(_conform(name, directory, 200) for name in backends),
         JobPart("contracts", ("./dev", "contracts"), "contracts.json", 120),
+        _MACHINE,
         _conform("nil", directory, 5),
     ]
 
@@ -198,38 +255,13 @@ def _writable(directory: Path) -> Path:
     return directory
 
 
-# --- the first crash --------------------------------------------------------------------------
-
-
-def show_crash(reports: Path) -> None:
-    """Search the crash states of our store without one fsync until an acknowledged task is lost."""
-    from lychgate_tools.page import from_simulator, output  # these take half a second
-    from lychgate_tools.simulator.mutant import find_mutant
-    from lychgate_tools.simulator.mutant_search import control, led
-
-    mutant = find_mutant("no-fsync-data")
-    found = led(mutant)
-    if found.finding is None or control(mutant):
-        raise UserError("the simulator no longer tells a missing fsync from a sound store")
-    page = reports / "crash.html"
-    output.write(from_simulator.trace_of(found.finding.plan), page)
-    for text in (
-        "As an example, we broke the engine on purpose: it now acknowledges a record without an "
-        f"fsync. The simulator tried {found.images:,} crash states, and the last one lacks the "
-        "record. With the fsync, the same search finds no such state.",
-        f"Open {_short(page)} to watch this crash step by step.",
-    ):
-        print("\n".join(wrapped(text)))
-    print(flush=True)
-
-
 # --- running the parts ------------------------------------------------------------------------
 
 
 class _Child:
-    """A part that runs. Its report goes to its file, and what it says besides to a log."""
+    """Runs one part. Its standard output goes to its report, and its standard error to a log."""
 
-    def __init__(self, part: JobPart, reports: Path, logs: Path, mark: str) -> None:
+    def __init__(self, part: JobPart, reports: Path, logs: Path, run_id: str) -> None:
         self.part = part
         self._report = reports / part.report
         self._log = logs / f"{part.report}.log"
@@ -241,32 +273,35 @@ class _Child:
                 stdin=subprocess.DEVNULL,
                 stdout=out,
                 stderr=log,
-                env={**os.environ, _MARK: mark},
-                start_new_session=True,  # Ctrl-C is for us; the child is told by SIGTERM
+                env={**os.environ, _RUN_ID: run_id},
+                start_new_session=True,  # Only we get Ctrl-C, and we send SIGTERM to the child.
             )
 
     def outcome(self) -> PartOutcome:
-        code = self.process.returncode
-        try:
-            summary = summarise(json.loads(self._report.read_text(encoding="utf-8")))
-        except json.JSONDecodeError:
-            said = self._log.read_text(encoding="utf-8", errors="replace").splitlines()
-            summary = said[-1] if said else "no report"
+        code = self.process.returncode if self.process.returncode >= 0 else int(ExitCode.FAULT)
         took = time.monotonic() - self.began
-        return PartOutcome(self.part, code if code >= 0 else int(ExitCode.FAULT), summary, took)
+        try:
+            report = json.loads(self._report.read_text(encoding="utf-8"))
+        except json.JSONDecodeError:
+            # Python ends with 1 after a traceback, but without a report no check has failed.
+            code = int(ExitCode.FAULT) if code in (ExitCode.OK, ExitCode.SHORT) else code
+            logged = self._log.read_text(encoding="utf-8", errors="replace").splitlines()
+            summary = logged[-1] if logged else "it ended without a report"
+            return PartOutcome(self.part, code, summary, took)
+        return PartOutcome(self.part, code, summarise(report), took, report)
 
 
 def _run(
     chosen: Sequence[JobPart], reports: Path, logs: Path, at_once: int
 ) -> Generator[PartOutcome, None, None]:
-    """Run the parts; each outcome as it is there."""
+    """Run the parts, and yield the outcome of each one as soon as it has ended."""
     waiting, running = list(chosen), list[_Child]()
     total = sum(part.usual for part in chosen)
-    ended = 0.0  # usual seconds of the parts that have ended
-    with Progress("checking", len(chosen), "parts") as progress, _ending(running) as mark:
+    ended = 0.0  # This is the sum of the usual seconds of the parts that have ended.
+    with Progress("checking", len(chosen), "parts") as progress, _ending(running) as run_id:
         while waiting or running:
             while waiting and len(running) < at_once:
-                running.append(_Child(waiting.pop(0), reports, logs, mark))
+                running.append(_Child(waiting.pop(0), reports, logs, run_id))
             time.sleep(0.1)
             for child in [it for it in running if it.process.poll() is not None]:
                 running.remove(child)
@@ -275,7 +310,7 @@ def _run(
                 yield child.outcome()
             now = time.monotonic()
             under_way = sum(min(now - it.began, 0.9 * it.part.usual) for it in running)
-            if sys.stderr.isatty():  # elsewhere a line for each part is enough
+            if sys.stderr.isatty():  # In a log, one line for each part is enough.
                 names = ", ".join(child.part.name for child in running)
                 share = max((ended + under_way) / total, 0.01)
                 progress.update(len(chosen) - len(waiting) - len(running), names, share)
@@ -283,36 +318,37 @@ def _run(
 
 @contextmanager
 def _ending(running: Sequence[_Child]) -> Iterator[str]:
-    """However we end, so do the children and all that they have started, within two seconds.
+    """End the children and all that they have started within two seconds, however the run ends.
 
-    Theirs have sessions of their own; they are found by a mark in their environment.
+    Their descendants may have sessions of their own. So this yields an id for the environment of
+    the children, by which we find every process that has inherited it.
     """
-    mark = f"{os.getpid()}-{time.monotonic_ns()}"
+    run_id = f"{os.getpid()}-{time.monotonic_ns()}"
     try:
-        yield mark
+        yield run_id
     finally:
-        impatient = signal.signal(signal.SIGINT, signal.SIG_IGN)  # a second Ctrl-C
+        impatient = signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ignore a second Ctrl-C.
         for child in running:
             child.process.terminate()
         until = time.monotonic() + _GRACE_S
         while any(it.process.poll() is None for it in running) and time.monotonic() < until:
             time.sleep(0.02)
         if running:
-            _kill_marked(mark)
+            _kill_descendants(run_id)
         for child in running:
             child.process.kill()
             child.process.wait()
         signal.signal(signal.SIGINT, impatient)
 
 
-def _kill_marked(mark: str) -> None:
-    wanted = f"{_MARK}={mark}".encode()
+def _kill_descendants(run_id: str) -> None:
+    wanted = f"{_RUN_ID}={run_id}".encode()
     for environ in Path("/proc").glob("[0-9]*/environ"):
         try:
             if wanted in environ.read_bytes().split(b"\0"):
                 os.kill(int(environ.parent.name), signal.SIGKILL)
         except OSError:
-            continue  # it has ended, or it is somebody else's
+            continue  # The process has ended, or it belongs to another user.
 
 
 def _print_outcome(outcome: PartOutcome) -> None:
@@ -342,20 +378,24 @@ def _short(path: Path) -> str:
     return str(path.relative_to(Path.cwd()) if path.is_relative_to(Path.cwd()) else path)
 
 
-def summarise(report: dict[str, Any]) -> str:
-    """One phrase of numbers for a report of a command."""
+def summarise(report: Any) -> str:
+    """Return the main numbers of a command's report as one phrase."""
+    if isinstance(report, list):  # `./dev contracts` reports a list of findings.
+        return ", ".join(
+            f"{n} {word}" for word, n in Counter(it["verdict"] for it in report).items()
+        )
     if "machine" in report:
         if report["failure"]:
-            return f"the core has left the behaviours of {report['machine']}"
+            return f"the core differs from the model {report['machine']}"
         return (
-            f"in {report['examples']:,} examples it took the steps of {report['machine']}.tla, "
-            f"along {report['taken']:,} of {report['edges']:,} edges of the state graph"
+            f"in {counted(report['examples'], 'example')}, the core matched the specification "
+            f"on {report['taken']:,} of {report['edges']:,} edges of {report['machine']}"
         )
     if "not_walked" in report:
         edges = sum(model["edges"] for model in report["models"])
         walked = sum(model["walked"] for model in report["models"])
         steps = f"all {edges:,}" if walked == edges else f"only {walked:,} of {edges:,}"
-        return f"the engine takes {steps} edges of {len(report['models'])} state graphs"
+        return f"the engine takes {steps} edges of {counted(len(report['models']), 'state graph')}"
     if "idle_properties" in report:
         return _mutants(report)
     if "dead_actions" in report:
@@ -378,9 +418,12 @@ def _models(report: dict[str, Any]) -> str:
     """Say how many models hold and how many have their counterexample, and which TLC said so."""
     expected = [model for model in report["models"] if not model["problems"]]
     holding = sum(model["expect"] == "ok" for model in expected)
-    said = f"{holding} models hold, and {len(expected) - holding} rejected designs fail as expected"
+    said = (
+        f"{counted(holding, 'model')} held, and "
+        f"{counted(len(expected) - holding, 'broken design')} failed as expected"
+    )
     if wrong := len(report["models"]) - len(expected):
-        said += f"; {wrong} models do NOT give their expected result"
+        said += f"; {counted(wrong, 'model')} did NOT give the expected result"
     if dead := len(report["dead_actions"]):
-        said += f"; {dead} actions are never taken"
+        said += f"; no model takes {counted(dead, 'action')} of the specification"
     return f"{said}; checked by {report['tlc']} in {_short(Path(report['spec']))}"

@@ -87,6 +87,11 @@ def add_command(
     return parser
 
 
+def counted(number: int, noun: str) -> str:
+    """Return a number with its noun, such as `1 model` or `1,200 models`."""
+    return f"{number:,} {noun}" if number == 1 else f"{number:,} {noun}s"
+
+
 def print_json(value: object) -> None:
     print(json.dumps(value, indent=2, ensure_ascii=False))
 

@@ -35,6 +35,7 @@ from lychgate_tools.options import duration, memory, positive
 from lychgate_tools.tlc import toolchain
 from lychgate_tools.tlc.runner import Runner
 from lychgate_tools.tlc.toolchain import Toolchain
+from lychgate_tools.tlc.values import render
 from lychgate_tools.ui import ExitCode, Progress, UserError, colour, print_json, table
 
 EXAMPLE = """lychgate check --main
@@ -268,7 +269,16 @@ def _result_json(result: ModelResult) -> dict[str, Any]:
         "problems": list(result.problems),
         "conditions_reached": result.reach.shown if result.reach else [],
         "conditions_not_judged": list(result.unjudged),
+        "trace": _trace_json(result) if result.model.main else None,
     }
+
+
+def _trace_json(result: ModelResult) -> list[dict[str, Any]]:
+    """Return the counterexample, with values in TLA+ notation. The page of `./run` draws it."""
+    return [
+        {"action": state.action, "values": {name: render(it) for name, it in state.values.items()}}
+        for state in result.verdict.trace
+    ]
 
 
 def _print(results: list[ModelResult], dead: _Dead, reports: str | None) -> None:

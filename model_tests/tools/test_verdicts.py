@@ -1,0 +1,255 @@
+"""The verdicts of `./run` say what the run checked for each protocol, and never more.
+
+Most tests begin with the reports of a run that has passed, and then change one entry.
+The slow test reads reports that the real commands have written.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from pathlib import Path
+from typing import Any
+from urllib.parse import unquote
+
+import pytest
+
+from conformance.browser import Browser
+from dev import main_job
+from dev.verdicts import judge, page
+from dev.verdicts.judge import Reports
+from dev.verdicts.protocols import MODEL, PROTOCOLS, Protocol
+from lychgate_conformance.verdict import Verdict as CaseVerdict
+from lychgate_tools.check import manifest
+from lychgate_tools.check.spec_dir import own_spec
+from lychgate_tools.tlc import cfg
+from tools.programs import main, parse
+
+TLC, MACHINE, SUITE = range(3)
+SIGNS = {"passed": "+", "partly checked": "~", "not checked": "?", "FAILED": "F"}
+ALL_PASSED = ["++++++"] * 3
+
+
+def columns(reports: Reports) -> list[str]:
+    """Return a sign for each verdict. Each column has five protocols, and everything else."""
+    rows = judge.rows(reports)
+    return ["".join(SIGNS[row.verdicts[n].status.value] for row in rows) for n in range(3)]
+
+
+def sentences(reports: Reports, row: int, column: int) -> str:
+    return " ".join(it.sentence for it in judge.rows(reports)[row].verdicts[column].findings)
+
+
+def _passed_model(model: manifest.TlcModel) -> dict[str, Any]:
+    return {
+        **{"name": model.name, "expect": model.expect, "verdict": model.expect, "detail": ""},
+        **{"distinct": model.distinct, "problems": [], "trace": [], "conditions_not_judged": []},
+        "conditions_reached": list(cfg.parse(own_spec().config(model.config)).checked),
+    }
+
+
+def passing(has_strace: bool = True) -> Any:
+    """Return reports in which every model and case that `./run` chooses has passed."""
+    models = [_passed_model(it) for it in manifest.load(own_spec()).models if it.main]
+    tlc = {"models": models, "not_checked": [], "dead_actions": [], "dead_clauses": []}
+    actions = ["PowerCut", *(action for protocol in PROTOCOLS for action in protocol.actions)]
+    shares = {action: {"taken": 2, "edges": 10} for action in actions}
+    machine = {"failure": "", "taken": 36, "edges": 180, "actions": shares}
+    cases = parse(list(main_job.main_parts(Path("/nowhere"), has_strace)[-1].command)).case
+    results = [
+        {"id": case, "verdict": "pass", "message": "", "partial": "", "replay": ""}
+        for case in cases
+    ]
+    suite = {"results": results, "selection": {"cases": cases}, "complete": True}
+    return Reports(tlc | {"spec": str(own_spec().root)}, machine, suite, has_strace)
+
+
+def with_model(name: str, **changes: object) -> Reports:
+    reports: Reports = passing()
+    assert reports.tlc
+    next(it for it in reports.tlc["models"] if it["name"] == name).update(changes)
+    return reports
+
+
+def with_case(name: str, **changes: object) -> Reports:
+    reports: Reports = passing()
+    assert reports.suite
+    next(it for it in reports.suite["results"] if it["id"] == name).update(changes)
+    return reports
+
+
+@pytest.mark.parametrize("number", range(1, 6))
+def test_a_protocol_has_the_actions_of_its_section_of_the_specification(number: int) -> None:
+    sections = re.split(r"(?m)^(?=\\\* \d\. |-{4})", own_spec().modules()[MODEL])
+    [section] = [it for it in sections if it.startswith(f"\\* {number}. ")]
+    definitions = re.findall(r"(?m)^(\w+)(?:\(.*?\))? +==(.*(?:\n .*)*)", section)
+    actions = {name for name, body in definitions if "UNCHANGED" in body}
+    assert set(PROTOCOLS[number - 1].actions) == actions
+
+
+def test_a_run_chooses_everything_that_the_verdicts_need() -> None:
+    assert columns(passing()) == ALL_PASSED
+
+
+def test_each_cell_counts_only_what_belongs_to_its_protocol() -> None:
+    append = judge.rows(passing())[2]
+    assert list(map(str, append.verdicts)) == [
+        *("passed: 3 models", "passed: 4 edges", "passed: 2 cases")
+    ]
+    assert "4 of 20 edges of `Write` and `Fsync`" in sentences(passing(), 2, MACHINE)
+
+
+@pytest.mark.parametrize(
+    ("model", "verdict", "column"),
+    [
+        (MODEL, "violates OneAtATime", "F~~~~+"),
+        (MODEL, "violates NoLoss", "~FFFF+"),
+        (MODEL, "violates RemovalStays", "~~~F~+"),
+        (MODEL, "violates Deadlock", "FFFFF+"),
+        (MODEL, "ok", "FFFFF+"),  # The number of states differs from the manifest.
+        (MODEL, "error timeout", "~~~~~+"),
+        ("DeadTasks", "violates EarlierIntact", "+FFF++"),
+        ("DeadLetterNoRepair", "ok", "+F++++"),
+        ("DeadLetterNoFsync", "violates OneAtATime", "++F+++"),
+        ("DeadLetterNoLock", "error memory", "~+++++"),
+        ("Queue", "violates NothingIsLost", "+++++F"),
+    ],
+)
+def test_a_wrong_result_of_tlc_shows_in_the_rows_that_rest_on_it(
+    model: str, verdict: str, column: str
+) -> None:
+    reports = with_model(model, verdict=verdict, problems=["it differs from the manifest"])
+    assert columns(reports) == [column, *ALL_PASSED[1:]]
+
+
+def test_a_guarantee_that_the_model_no_longer_checks_does_not_hold() -> None:
+    reports = with_model(MODEL, conditions_reached=["OneAtATime", "NoLoss", "TasksStayPut"])
+    assert columns(reports)[TLC] == "+++~++"
+    assert "does not check `RemovalStays`" in sentences(reports, 3, TLC)
+
+
+@pytest.mark.parametrize("key", ["dead_actions", "dead_clauses"])
+def test_a_part_of_the_specification_that_no_model_reaches_fails(key: str) -> None:
+    reports = passing()
+    reports.tlc[key] = [{"action": "Adopt", "property": "NoLoss"}]
+    assert columns(reports)[TLC] == "+++++F"
+
+
+def test_a_failure_of_the_machine_clears_no_protocol() -> None:
+    reports = passing()._replace(machine={"failure": "live differs"})
+    assert columns(reports)[MACHINE] == "FFFFFF"
+    assert "cannot tell which" in sentences(reports, 0, MACHINE)
+
+
+def test_an_action_that_no_example_took_is_not_checked() -> None:
+    reports = passing()
+    reports.machine["actions"]["Fsync"]["taken"] = 0
+    del reports.machine["actions"]["Repair"]
+    assert columns(reports)[MACHINE] == "+?~+++"
+    assert "No example took `Fsync`" in sentences(reports, 2, MACHINE)
+
+
+@pytest.mark.parametrize("verdict", [it for it in CaseVerdict if it is not CaseVerdict.PASS])
+@pytest.mark.parametrize("row", range(5))
+def test_only_a_case_that_passed_counts_for_its_protocol(row: int, verdict: CaseVerdict) -> None:
+    reports = with_case(PROTOCOLS[row].cases[-1], verdict=verdict.value, message="the reason")
+    sign = "F" if verdict is CaseVerdict.FAIL else "~"
+    assert columns(reports)[SUITE] == "+" * row + sign + "+" * (5 - row)
+    assert "the reason" in sentences(reports, row, SUITE)
+
+
+def test_a_failed_case_of_no_protocol_shows_in_the_last_row() -> None:
+    assert columns(with_case("L0-SEQ-001", verdict="fail"))[SUITE] == "+++++F"
+
+
+def test_a_suite_that_stopped_early_has_not_passed() -> None:
+    reports = passing()
+    reports.suite.update(complete=False, results=[])
+    assert columns(reports)[SUITE] == "??????"
+
+
+def test_without_strace_no_protocol_passes_the_suite() -> None:
+    reports = passing(has_strace=False)
+    assert columns(reports)[SUITE] == "~~~~~+"
+    assert all("strace is not installed" in sentences(reports, row, SUITE) for row in range(5))
+    outcomes = [main_job.PartOutcome(main_job.JobPart("", (), "", 0), 0, "", 0)] * 3
+    assert "left 5 of the 15 verdicts" in main_job.verdict(outcomes, judge.rows(reports))
+
+
+@pytest.mark.parametrize("check", ["tlc", "machine", "suite"])
+def test_a_check_without_a_report_has_checked_nothing(check: str) -> None:
+    expected = ["??????" if it == check else "++++++" for it in ("tlc", "machine", "suite")]
+    assert columns(passing()._replace(**{check: None})) == expected
+
+
+# --- the page ---------------------------------------------------------------------------------
+
+
+def rendered(reports: Reports, directory: Path, has_passed: bool = True) -> str:
+    part = page.Part("a part", has_passed, "its summary", "its command", "check.json")
+    return page.render(reports, [part], "The verdict.", "Left out: much.", directory)
+
+
+def test_the_page_is_green_only_if_every_verdict_is(tmp_path: Path) -> None:
+    assert "overall good" in rendered(passing(), tmp_path)
+    assert "overall note" in rendered(passing(has_strace=False), tmp_path)
+    assert "overall bad" in rendered(passing(), tmp_path, has_passed=False)
+
+
+def test_the_page_says_what_was_left_out(tmp_path: Path) -> None:
+    html = rendered(with_case("L3-DLQ-001", partial="9 of 10 states were tried"), tmp_path)
+    for text in ("Left out: much.", "took 36 of 180 edges", "9 of 10 states", "passed on a sample"):
+        assert text in html
+
+
+def test_the_page_shows_the_evidence_of_failures_as_text(tmp_path: Path) -> None:
+    reports = with_case("L3-DLQ-001", verdict="fail", message="<a> is lost\n<b> too", replay="<c>")
+    html = rendered(reports._replace(machine={"failure": "<d> differs"}), tmp_path)
+    for letter in "abcd":
+        assert f"&lt;{letter}&gt;" in html and f"<{letter}> " not in html
+
+
+@pytest.mark.parametrize("protocol", PROTOCOLS, ids=lambda it: it.chapter)
+def test_a_protocol_links_to_its_chapter(protocol: Protocol, tmp_path: Path) -> None:
+    link = re.search(rf'<a href="([^"]+)">{protocol.name}</a>', rendered(passing(), tmp_path))
+    assert link and (tmp_path / unquote(link[1])).resolve() == page.CHAPTERS / protocol.chapter
+
+
+def test_a_specification_with_other_variables_still_gets_its_page(tmp_path: Path) -> None:
+    trace = [{"action": "Initial predicate", "values": {"renamed": "1"}}]
+    assert "no picture" in rendered(with_model("DeadLetterNoLock", trace=trace), tmp_path)
+
+
+@pytest.mark.slow
+def test_real_reports_give_verdicts_and_a_counterexample(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    def report(*words: str) -> Any:
+        main([*words, "--json"])
+        return json.loads(capsys.readouterr().out)
+
+    reports = Reports(
+        report("check", "DeadLetterNoRepair"),
+        report("machine", "DeadLetterAlone", "--examples", "20"),
+        report("conform", "--mutant", "no-tail-repair", "--case=L0-DMG-004", "--case=L1-KILL-002"),
+        has_strace=True,
+    )
+    assert columns(reports)[TLC] == "?~????" and columns(reports)[SUITE] == "?F~???"
+    assert reports.machine and "F" not in columns(reports)[MACHINE]
+    for count in ("taken", "edges"):
+        shares = reports.machine["actions"].values()
+        assert 0 < sum(share[count] for share in shares) == reports.machine[count]
+
+    path = tmp_path / "index.html"
+    path.write_text(rendered(reports, tmp_path, has_passed=False), encoding="utf-8")
+    browser = Browser(tmp_path)
+    try:
+        browser.resize(390, 800)
+        browser.open(path)
+        browser.js("document.querySelector('.counterexample summary').click()")
+        shown = browser.js("document.querySelector('.counterexample').innerText")
+        assert "Broken on purpose" in shown and "Missing step" in shown and "Repair" in shown
+        assert browser.js("document.documentElement.scrollWidth") <= 390
+        assert not browser.errors
+    finally:
+        browser.end()

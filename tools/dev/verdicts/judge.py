@@ -1,0 +1,250 @@
+"""Reads the verdicts on each protocol from the reports of one run.
+
+A verdict is made of findings, and each finding comes from one entry of a report. Whatever a report
+lacks counts as not checked. A last row takes the entries that belong to no protocol, so that the
+table cannot be green while one of the three checks has failed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from enum import Enum
+from typing import Any, NamedTuple
+
+from dev.verdicts.protocols import MODEL, PROTOCOLS, Protocol
+from lychgate_conformance.harness.case import case_of
+from lychgate_conformance.verdict import Verdict as CaseVerdict
+from lychgate_tools.ui import counted
+
+Report = Mapping[str, Any]
+
+CHECKS = ("TLC", "Hypothesis machine", "conformance suite")
+LAST_LEVEL_WITHOUT_STRACE = 1
+
+
+class Status(Enum):
+    PASSED = "passed"
+    PARTLY_CHECKED = "partly checked"
+    NOT_CHECKED = "not checked"
+    FAILED = "FAILED"
+
+
+class Finding(NamedTuple):
+    """One result, as a sentence in which backticks mark code."""
+
+    status: Status
+    sentence: str
+
+
+class Verdict(NamedTuple):
+    """What one check has found about one protocol. `amount` says how much of it has passed."""
+
+    findings: Sequence[Finding]
+    amount: str = ""
+
+    @property
+    def status(self) -> Status:
+        statuses = {finding.status for finding in self.findings}
+        if Status.FAILED in statuses:
+            return Status.FAILED
+        if statuses == {Status.PASSED}:
+            return Status.PASSED
+        return Status.PARTLY_CHECKED if Status.PASSED in statuses else Status.NOT_CHECKED
+
+    def __str__(self) -> str:
+        is_passed = self.status is Status.PASSED
+        return f"passed: {self.amount}" if is_passed else self.status.value
+
+
+class Row(NamedTuple):
+    """The verdicts in the order of `CHECKS`. The last row of a table has no protocol."""
+
+    protocol: Protocol | None
+    verdicts: tuple[Verdict, Verdict, Verdict]
+
+    @property
+    def name(self) -> str:
+        return self.protocol.name if self.protocol else "Everything else"
+
+
+class Reports(NamedTuple):
+    """The reports of the three checks. A check that has ended without a report has None."""
+
+    tlc: Report | None
+    machine: Report | None
+    suite: Report | None
+    has_strace: bool
+
+
+_NO_REPORT = Verdict([Finding(Status.NOT_CHECKED, "This check ended without a report.")])
+
+
+def rows(reports: Reports) -> list[Row]:
+    """Return a row for each protocol, and one for everything else."""
+    tlc, machine, suite, has_strace = reports
+    return [
+        Row(
+            protocol,
+            (
+                _tlc(protocol, tlc) if tlc else _NO_REPORT,
+                _machine(protocol, machine) if machine else _NO_REPORT,
+                _suite(protocol, suite, has_strace) if suite else _NO_REPORT,
+            ),
+        )
+        for protocol in (*PROTOCOLS, None)
+    ]
+
+
+# --- TLC --------------------------------------------------------------------------------------
+
+
+def _tlc(protocol: Protocol | None, report: Report) -> Verdict:
+    if protocol is None:
+        return _other_models(report)
+    results = {result["name"]: result for result in report["models"]}
+    findings = [
+        _guarantees(protocol, results.get(MODEL)),
+        _model(protocol.detailed_model, results.get(protocol.detailed_model)),
+        _model(protocol.broken_model, results.get(protocol.broken_model)),
+    ]
+    return Verdict(findings, counted(len(findings), "model"))
+
+
+def _guarantees(protocol: Protocol, result: Report | None) -> Finding:
+    """Say whether the guarantees of one protocol hold in the model of all five."""
+    if result is None:
+        return _model(MODEL, result)
+    violated = result["verdict"].removeprefix("violates ")
+    if violated not in protocol.guarantees and any(violated in it.guarantees for it in PROTOCOLS):
+        return Finding(
+            Status.NOT_CHECKED, f"TLC stopped early in `{MODEL}`, because `{violated}` is violated."
+        )
+    if result["problems"]:
+        return _model(MODEL, result)
+    checked = result["conditions_reached"] + result["conditions_not_judged"]
+    if missing := [name for name in protocol.guarantees if name not in checked]:
+        return Finding(Status.NOT_CHECKED, f"`{MODEL}` does not check {_listed(missing)}.")
+    hold = "holds" if len(protocol.guarantees) == 1 else "hold"
+    states = counted(result["distinct"], "state")
+    return Finding(
+        Status.PASSED, f"{_listed(protocol.guarantees)} {hold} in all {states} of `{MODEL}`."
+    )
+
+
+def _model(name: str, result: Report | None) -> Finding:
+    if result is None:
+        return Finding(Status.NOT_CHECKED, f"TLC did not check `{name}`.")
+    if result["verdict"].startswith("error"):
+        reason = result["detail"] or result["verdict"]
+        return Finding(Status.NOT_CHECKED, f"TLC could not finish `{name}`: {reason}")
+    if result["problems"]:
+        return Finding(
+            Status.FAILED, f"`{name}` gives a wrong result: {'; '.join(result['problems'])}"
+        )
+    if result["expect"] == "ok":
+        return Finding(
+            Status.PASSED, f"The model `{name}` holds in {counted(result['distinct'], 'state')}."
+        )
+    violated = result["verdict"].removeprefix("violates ")
+    return Finding(Status.PASSED, f"The broken design `{name}` violates `{violated}`, as it must.")
+
+
+def _other_models(report: Report) -> Verdict:
+    own = {name for it in PROTOCOLS for name in (MODEL, it.detailed_model, it.broken_model)}
+    results = {result["name"]: result for result in report["models"]}
+    others = [name for name in (*results, *report["not_checked"]) if name not in own]
+    findings = [_model(name, results.get(name)) for name in others]
+    for dead in report["dead_actions"]:
+        findings.append(Finding(Status.FAILED, f"No model takes the action `{dead['action']}`."))
+    for dead in report["dead_clauses"]:
+        findings.append(
+            Finding(Status.FAILED, f"No model reaches a clause of `{dead['property']}`.")
+        )
+    return _condensed(findings, "model", "gave the expected result")
+
+
+# --- the Hypothesis machine -------------------------------------------------------------------
+
+
+def _machine(protocol: Protocol | None, report: Report) -> Verdict:
+    if report["failure"]:
+        # The step at which the machine notices a bug may belong to another protocol than the bug.
+        sentence = (
+            "The code differs from the specification. The machine runs all five protocols "
+            "together, so it cannot tell which of them has the bug."
+        )
+        return Verdict([Finding(Status.FAILED, sentence)])
+    shares = report["actions"]
+    own = {action for it in PROTOCOLS for action in it.actions}
+    actions = protocol.actions if protocol else sorted(shares.keys() - own)
+    taken = {action: shares.get(action, {}).get("taken", 0) for action in actions}
+    edges = sum(shares[action]["edges"] for action in actions if action in shares)
+    findings = []
+    if tried := [action for action in actions if taken[action]]:
+        share = f"{sum(taken.values()):,} of {counted(edges, 'edge')}"
+        sentence = f"The code matched the specification on {share} of {_listed(tried)}."
+        findings.append(Finding(Status.PASSED, sentence))
+    if untried := [action for action in actions if not taken[action]]:
+        findings.append(Finding(Status.NOT_CHECKED, f"No example took {_listed(untried, 'or')}."))
+    return Verdict(findings, counted(sum(taken.values()), "edge"))
+
+
+# --- the conformance suite --------------------------------------------------------------------
+
+
+def _suite(protocol: Protocol | None, report: Report, has_strace: bool) -> Verdict:
+    results = {result["id"]: result for result in report["results"]}
+    if protocol is None:
+        others = _other_cases(report)
+        findings = [_case(name, results.get(name), has_strace) for name in others]
+        if not report["complete"]:
+            findings.append(Finding(Status.NOT_CHECKED, "The suite stopped before its last case."))
+        return _condensed(findings, "case", "passed")
+    findings = [_case(name, results.get(name), has_strace) for name in protocol.cases]
+    return Verdict(findings, counted(len(findings), "case"))
+
+
+def _other_cases(report: Report) -> Iterator[str]:
+    """Yield the chosen cases of no protocol, except those that do not apply to the backend."""
+    own = {name for protocol in PROTOCOLS for name in protocol.cases}
+    verdicts = {result["id"]: result["verdict"] for result in report["results"]}
+    for name in dict.fromkeys([*verdicts, *report["selection"]["cases"]]):
+        if name not in own and verdicts.get(name) != CaseVerdict.NOT_SUPPORTED.value:
+            yield name
+
+
+def _case(name: str, result: Report | None, has_strace: bool) -> Finding:
+    case = case_of(name)
+    subject = f"`{name}` ({case.title})"
+    if result is None:
+        needs_strace = case.level > LAST_LEVEL_WITHOUT_STRACE and not has_strace
+        reason = ", because strace is not installed" if needs_strace else ""
+        return Finding(Status.NOT_CHECKED, f"{subject} did not run{reason}.")
+    message = result["message"].partition("\n")[0]
+    match CaseVerdict(result["verdict"]):
+        case CaseVerdict.PASS:
+            sample = " on a sample" if result["partial"] else ""
+            return Finding(Status.PASSED, f"{subject} passed{sample}.")
+        case CaseVerdict.FAIL:
+            return Finding(Status.FAILED, f"{subject} failed: {message}")
+        case other:
+            return Finding(
+                Status.NOT_CHECKED, f"{subject} has no result ({other.value}): {message}"
+            )
+
+
+# --- words ------------------------------------------------------------------------------------
+
+
+def _condensed(findings: Sequence[Finding], noun: str, predicate: str) -> Verdict:
+    """Count the findings that have passed in one sentence, and keep all others."""
+    kept = [finding for finding in findings if finding.status is not Status.PASSED]
+    passed = len(findings) - len(kept)
+    if passed:
+        kept.append(Finding(Status.PASSED, f"{counted(passed, f'other {noun}')} {predicate}."))
+    return Verdict(kept, counted(passed, noun))
+
+
+def _listed(names: Sequence[str], conjunction: str = "and") -> str:
+    *first, last = [f"`{name}`" for name in names]
+    return f"{', '.join(first)} {conjunction} {last}" if first else last

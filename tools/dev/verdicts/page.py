@@ -1,0 +1,179 @@
+"""Shows the verdicts of one run as a page for a person."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import NamedTuple
+from urllib.parse import quote
+
+from dev.verdicts.judge import CHECKS, Report, Reports, Row, Status, Verdict, rows
+from dev.verdicts.protocols import MODEL, Protocol
+from lychgate_conformance import frame
+from lychgate_tools.check import manifest
+from lychgate_tools.check.spec_dir import locate
+from lychgate_tools.page import draw, from_dead_letter
+from lychgate_tools.page.trace import Trace
+from lychgate_tools.tlc.values import parse
+
+CHAPTERS = Path(__file__).parents[3] / "docs" / "how-it-works"
+
+_STYLE = Path(__file__).with_name("page.css").read_text(encoding="utf-8")
+_LOOKS = {
+    Status.PASSED: ("good", "✓"),
+    Status.PARTLY_CHECKED: ("note", "?"),
+    Status.NOT_CHECKED: ("note", "?"),
+    Status.FAILED: ("bad", "✗"),
+}
+_METHODS = (
+    "It visits every state of a small model of the design.",
+    "It takes random edges of TLC's state graph in the real code. An edge is one step from one "
+    "state.",
+    "It tests the disk backend on real files, with kills, races and simulated power cuts.",
+)
+
+
+class Part(NamedTuple):
+    """A command that the run has started. `report` is the name of its file next to the page."""
+
+    name: str
+    has_passed: bool
+    summary: str
+    command: str
+    report: str
+
+
+def render(
+    reports: Reports, parts: Sequence[Part], verdict: str, left_out: str, directory: Path
+) -> str:
+    """Return the page. Its links work if it is saved in `directory`, next to the reports."""
+    table = rows(reports)
+    statuses = {it.status for row in table for it in row.verdicts}
+    tone = "good" if statuses == {Status.PASSED} else "note"
+    if not all(part.has_passed for part in parts):
+        tone = "bad"
+    heads = "".join(
+        f'<th scope="col">{check}<small>{method}</small></th>'
+        for check, method in zip(CHECKS, _METHODS, strict=True)
+    )
+    body = f"""<main>
+<h1>Do the five protocols hold?</h1>
+<p class="overall {tone}">{frame.text(verdict)}</p>
+<table class="verdicts">
+<thead><tr><th scope="col">protocol</th>{heads}</tr></thead>
+{"".join(_row(row, reports.tlc, directory) for row in table)}
+</table>
+<p class="quiet">The protocols work together, and they share guarantees. So one bug can make
+several rows fail.</p>
+{"".join(_failures(reports))}
+<h2>What this run left out</h2>
+<ul>{"".join(f"<li>{_marked_up(it)}</li>" for it in _omissions(reports, left_out))}</ul>
+<h2>What this run did</h2>
+<ul class="parts">{"".join(map(_part, parts))}</ul>
+</main>
+<script>{draw.SCRIPT}</script>"""
+    return frame.page("lychgate: the verdicts of ./run", body, draw.STYLE + _STYLE)
+
+
+def _row(row: Row, tlc: Report | None, directory: Path) -> str:
+    cells = "".join(map(_cell, CHECKS, row.verdicts))
+    if row.protocol is None:
+        about = "<small>These checks belong to no single protocol.</small>"
+        return f'<tbody><tr><th scope="row">{row.name}{about}</th>{cells}</tr></tbody>\n'
+    chapter = quote(os.path.relpath(CHAPTERS / row.protocol.chapter, directory.resolve()))
+    head = f'<a href="{chapter}">{row.name}</a><small>{row.protocol.purpose}</small>'
+    broken = _broken_design(row.protocol, tlc) if tlc else ""
+    return f'<tbody><tr><th scope="row">{head}</th>{cells}</tr>{broken}</tbody>\n'
+
+
+def _cell(check: str, verdict: Verdict) -> str:
+    tone, sign = _LOOKS[verdict.status]
+    findings = "".join(
+        f'<li class="{_LOOKS[it.status][0]}">{_marked_up(it.sentence)}</li>'
+        for it in verdict.findings
+    )
+    badge = f'<strong class="badge {tone}">{sign} {verdict.status.value}</strong>'
+    return f'<td data-check="{check}">{badge}<ul>{findings}</ul></td>'
+
+
+def _broken_design(protocol: Protocol, tlc: Report) -> str:
+    """Offer the counterexample that TLC has found in this run, if it has found one."""
+    result = _result(protocol.broken_model, tlc)
+    if result is None or not result["trace"]:
+        return ""
+    [model] = manifest.load(locate(tlc["spec"])).chosen([protocol.broken_model], "")
+    summary = f"<b>Broken on purpose:</b> {frame.text(model.about)} See TLC's counterexample."
+    broken = f"`{model.name}` is a design that we have changed, and not the real one."
+    trace = _counterexample(result, tlc, broken)
+    details = f"<details><summary>{summary}</summary>{trace}</details>"
+    return f'<tr class="counterexample"><td colspan="4">{details}</td></tr>'
+
+
+def _result(name: str, tlc: Report) -> Report | None:
+    return next((result for result in tlc["models"] if result["name"] == name), None)
+
+
+def _counterexample(result: Report, tlc: Report, broken: str = "") -> str:
+    """Return HTML in which the reader steps through the counterexample of one model."""
+    states = [
+        {variable: parse(value) for variable, value in state["values"].items()}
+        for state in result["trace"]
+    ]
+    behaviour = from_dead_letter.Behaviour(states, [it["action"] for it in result["trace"][1:]])
+    module = locate(tlc["spec"]).modules()[MODEL]
+    violated = result["verdict"].removeprefix("violates ")
+    command = f"lychgate check --trace {result['name']}"
+    try:
+        steps = from_dead_letter.steps(behaviour, module, violated)
+    except KeyError:  # Readers change the specification, and they still need their verdicts.
+        sentence = f"The variables have changed, so there is no picture. `{command}` prints them."
+        return f"<p>{_marked_up(sentence)}</p>"
+    title = f"TLC's counterexample for {result['name']}"
+    return draw.stepper(Trace(title, steps, broken, command=command))
+
+
+def _failures(reports: Reports) -> Iterator[str]:
+    """Yield the evidence for each real failure: a trace, a shrunk example or a case's message."""
+    if reports.tlc and (result := _result(MODEL, reports.tlc)) and result["trace"]:
+        title = _marked_up(f"`{MODEL}` {result['verdict']}")
+        yield f'<h2 class="bad">{title}</h2>{_counterexample(result, reports.tlc)}'
+    if reports.machine and reports.machine["failure"]:
+        title = "The Hypothesis machine has found a difference"
+        yield _failure(title, reports.machine["failure"], "./dev machine")
+    for case in reports.suite["results"] if reports.suite else ():
+        if case["verdict"] == "fail":
+            yield _failure(f"`{case['id']}` has failed", case["message"], case["replay"])
+
+
+def _failure(title: str, evidence: str, command: str) -> str:
+    return f"""<h2 class="bad">{_marked_up(title)}</h2>
+<pre class="evidence" tabindex="0">{frame.text(evidence)}</pre>
+<p>This command repeats the check: <code>{frame.text(command)}</code></p>"""
+
+
+def _omissions(reports: Reports, left_out: str) -> Iterator[str]:
+    yield left_out
+    if reports.machine and not reports.machine["failure"]:
+        taken, edges = reports.machine["taken"], reports.machine["edges"]
+        yield (
+            f"The Hypothesis machine took {taken:,} of {edges:,} edges, and left out the others. "
+            f"`./dev walk {MODEL}` takes them all."
+        )
+    for case in reports.suite["results"] if reports.suite else ():
+        if case["partial"]:
+            yield f"`{case['id']}` tried only a sample: {case['partial']}."
+
+
+def _part(part: Part) -> str:
+    tone, sign = _LOOKS[Status.PASSED if part.has_passed else Status.FAILED]
+    return f"""<li><b class="{tone}">{sign} {frame.text(part.name)}</b>: {frame.text(part.summary)}
+<details><summary>Show the command and the report</summary>
+<code>{frame.text(part.command)}</code> wrote <a href="{quote(part.report)}">{part.report}</a>.
+</details></li>"""
+
+
+def _marked_up(sentence: str) -> str:
+    """Return a sentence as HTML, with the text between backticks as code."""
+    pieces = frame.text(sentence).split("`")
+    return "".join(f"<code>{it}</code>" if n % 2 else it for n, it in enumerate(pieces))

@@ -1,0 +1,78 @@
+"""The five protocols, each with the models, actions and conformance cases that check it."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+MODEL = "DeadLetter"
+"""This model contains all five protocols, and the Hypothesis machine follows its state graph."""
+
+
+class Protocol(NamedTuple):
+    name: str
+    chapter: str
+    """The name of the protocol's page in docs/how-it-works/."""
+    purpose: str
+    guarantees: tuple[str, ...]
+    """The properties of `MODEL` that rest on this protocol."""
+    detailed_model: str
+    """This model follows the protocol system call by system call."""
+    broken_model: str
+    """This design breaks the protocol on purpose, so TLC must find a counterexample."""
+    actions: tuple[str, ...]
+    """The actions in the protocol's section of DeadLetter.tla."""
+    cases: tuple[str, ...]
+
+
+PROTOCOLS = (
+    Protocol(
+        name="1. Lock",
+        chapter="1-lock.md",
+        purpose="It keeps two workers from changing the dead-letter file at the same time.",
+        guarantees=("OneAtATime",),
+        detailed_model="Lock",
+        broken_model="DeadLetterNoLock",
+        actions=("Lock", "TimeOut", "Unlock", "ReadFlag", "SetFlag", "ClearFlag"),
+        cases=("L1-RACE-001", "L5-ADD-001", "L5-REM-001"),
+    ),
+    Protocol(
+        name="2. Tail repair",
+        chapter="2-tail-repair.md",
+        purpose="It keeps the half line of a killed writer from spoiling the next record.",
+        guarantees=("NoLoss",),
+        detailed_model="DeadTasks",
+        broken_model="DeadLetterNoRepair",
+        actions=("Repair",),
+        cases=("L0-DMG-004", "L2-CUT-001"),
+    ),
+    Protocol(
+        name="3. Append",
+        chapter="3-append.md",
+        purpose="It keeps a power cut from losing a record that was acknowledged.",
+        guarantees=("NoLoss",),
+        detailed_model="DeadTasks",
+        broken_model="DeadLetterNoFsync",
+        actions=("Write", "Fsync"),
+        cases=("L1-KILL-002", "L3-DLQ-001"),
+    ),
+    Protocol(
+        name="4. Compaction by rename",
+        chapter="4-compaction.md",
+        purpose="It keeps a power cut from undoing a removal, or from losing the other records.",
+        guarantees=("NoLoss", "RemovalStays"),
+        detailed_model="DeadTasks",
+        broken_model="DeadLetterNoFsyncDir",
+        actions=("Copy", "FsyncCopy", "Rename", "FsyncDir"),
+        cases=("L1-KILL-003", "L3-DLQ-002"),
+    ),
+    Protocol(
+        name="5. Handoff",
+        chapter="5-handoff.md",
+        purpose="It keeps a crash from losing a task on its way from the log to the dead letters.",
+        guarantees=("NoLoss", "TasksStayPut"),
+        detailed_model="Wal",
+        broken_model="DeadLetterReleaseFirst",
+        actions=("Enqueue", "Release", "TakeOver", "Adopt"),
+        cases=("L1-KILL-001", "L2-CUT-004", "L3-HANDOFF-001", "L4-MOVE-001"),
+    ),
+)
