@@ -84,6 +84,7 @@ def test_durations(value: float, text: str) -> None:
 def test_unknown_names() -> None:
     assert nearest("Lokc", ["Lock", "Wal"]) == "; did you mean Lock?"
     assert nearest("zzz", ["Lock"]) == ""
+    assert nearest("re", ["are", "remove", "rename"]) == "; did you mean remove or rename?"
     error = unknown("model", "zzz", ["Wal", "Lock"])
     assert error.message == "no model named 'zzz'; there are: Lock, Wal"
     assert error.code == ExitCode.USAGE

@@ -1,4 +1,4 @@
-"""The installed command `lychgate`. Add a subcommand by adding one line below."""
+"""This is the installed command `lychgate`. To add a subcommand, add one line below."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ LYCHGATE = Program(
         },
         "test a backend, or any program that writes files": {
             "conform": Subcommand("conform.command", "check which guarantees of a backend hold"),
-            "smoke": Subcommand("conform.smoke", "check whether an adapter is correct"),
+            "smoke": Subcommand("conform.smoke", "check whether an adapter follows the protocol"),
             "expect": Subcommand("conform.expect", "create a list of known failures from a report"),
             "replay": Subcommand(
                 "conform.replay", "repeat the failures of a report or a simulation"
@@ -35,17 +35,17 @@ LYCHGATE = Program(
                 "page.explain", "show a crash, a race or a failed call as a lesson"
             ),
             "play": Subcommand(
-                "play.command", "try to lose a record with one power cut, as a game"
+                "play.command", "cut the power of a simulated store, and try to lose a record"
             ),
         },
         "operate a store": {
             "dead": Subcommand("operate.dead.command", "list, retry and remove dead tasks"),
             "depth": Subcommand("operate.depth", "print how many tasks wait in a store"),
             "inspect": Subcommand(
-                "operate.inspect", "explain a file of the engine, damaged or not"
+                "operate.inspect", "describe a file of the engine, damaged or not"
             ),
             "doctor": Subcommand(
-                "operate.doctor.command", "check whether a directory suits a store"
+                "operate.doctor.command", "check whether a directory is suitable for a store"
             ),
             "sql": Subcommand("operate.sql", "create or inspect the tables of the SQL backend"),
         },

@@ -1,4 +1,4 @@
-"""A program with subcommands, such as `lychgate` and `./dev`.
+"""Runs a program with subcommands, such as `lychgate` or `./dev`.
 
 A subcommand is a module with `EXAMPLE`, `add_arguments(parser)` and `run(args) -> int`. Only the
 module that the command line names is imported, so that `--help` stays fast.
@@ -31,7 +31,7 @@ _EXIT_CODES = """exit codes:
 
 
 class Subcommand(NamedTuple):
-    """The module of a subcommand below its program's package, and one line of help."""
+    """A subcommand has a module in its program's package, and one line of help."""
 
     module: str
     summary: str
@@ -39,7 +39,7 @@ class Subcommand(NamedTuple):
 
 @dataclass(frozen=True)
 class Program:
-    """A name that users type, and its subcommands by name under the headings of `--help`."""
+    """A program has a name that users type. `groups` sorts its subcommands for `--help`."""
 
     name: str
     package: str
@@ -139,14 +139,14 @@ def _version() -> str:
 
 
 class _Parser(argparse.ArgumentParser):
-    """Ends with our usage code instead of argparse's 2, in one line. Names may follow options."""
+    """Reports a mistake in one line with our exit code, and lets arguments follow options."""
 
     _mixing = False
 
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
         if self._subparsers is not None or self._mixing:
             return super().parse_known_args(args, namespace)
-        self._mixing = True  # some versions of argparse come back to this method
+        self._mixing = True  # Some versions of argparse call this method again from there.
         try:
             return self.parse_known_intermixed_args(args, namespace)
         finally:
@@ -157,8 +157,10 @@ class _Parser(argparse.ArgumentParser):
 
 
 def _without_urls(message: str, arguments: list[str]) -> str:
-    """argparse quotes what it does not understand, and an argument in a wrong place may be the URL
-    of a database with its password (Q14). SQLite has none."""
+    """Replace each URL among the arguments by the word URL, because it may contain a password.
+
+    argparse quotes an argument that is in the wrong place. A URL of SQLite has no password.
+    """
     for word in arguments:
         place = word.partition("=")[2] if word.startswith("--") else word
         if ":/" in place and not place.startswith("sqlite:///"):
@@ -168,17 +170,17 @@ def _without_urls(message: str, arguments: list[str]) -> str:
 
 
 def _is_one_pipe() -> bool:
-    """Whether stdout and stderr lead to one pipe or file, as with `2>&1`."""
+    """Return True if stdout and stderr lead to one pipe or file, as with `2>&1`."""
     try:
         return isinstance(sys.stdout, io.TextIOWrapper) and os.path.samestat(
             os.fstat(sys.stdout.fileno()), os.fstat(sys.stderr.fileno())
         )
-    except (OSError, ValueError, AttributeError):  # closed, or no file at all
+    except (OSError, ValueError, AttributeError):  # A stream is closed, or is not a file.
         return False
 
 
 def _split(arguments: list[str]) -> tuple[list[str], list[str] | None]:
-    """What is ours, and the adapter's command after `--` for the commands that take one."""
+    """Return our own arguments, and the command that follows `--` if there is one."""
     if "--" not in arguments:
         return arguments, None
     at = arguments.index("--")
@@ -186,5 +188,5 @@ def _split(arguments: list[str]) -> tuple[list[str], list[str] | None]:
 
 
 def _terminate(signum: int, frame: FrameType | None) -> None:
-    """SIGTERM takes the same way out as Ctrl-C, so that children are ended either way."""
+    """Treat SIGTERM like Ctrl-C, so that the command ends its child processes in both cases."""
     raise KeyboardInterrupt

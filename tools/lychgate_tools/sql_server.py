@@ -1,13 +1,12 @@
 """Starts database servers in a temporary directory, on a Unix socket, without root.
 
-For tests, benchmarks and `conform postgres` or `mariadb`. Needs the server's programs (Debian:
-postgresql; mariadb-server-core and mariadb-client-core, which start no service) and the driver.
-Nothing of an installed server is touched, and nothing is left behind.
+Tests, benchmarks, `lychgate conform postgres` and `lychgate conform mariadb` use these servers.
+They need the server's programs and its Python driver. On Debian, the packages are postgresql, and
+mariadb-server-core with mariadb-client-core. An installed server is never touched.
 
-Rules of this file
-  * Servers refuse to run as root, so root runs them as another user.
-  * A server is ended by its own process id, by the signals that it documents: `FAST` is its
-    shutdown, `CRASH` ends it and all sessions without one.
+The servers refuse to run as root, so root runs them as another user. We end a server by its own
+process id, with the signals that it documents: `FAST` shuts it down, and `CRASH` ends it and all of
+its sessions at once.
 """
 
 from __future__ import annotations
@@ -43,7 +42,7 @@ def _other_user() -> str | None:
 
 
 class SqlServer(ABC):
-    """A server that runs inside a `with` block."""
+    """A server runs inside a `with` block, and leaves no file behind."""
 
     engine: ClassVar[str]
     driver: ClassVar[str]
@@ -51,8 +50,8 @@ class SqlServer(ABC):
     packages: ClassVar[str]
     FAST: ClassVar[int]
     CRASH: ClassVar[int]
-    and_all_in_it: ClassVar[str] = ""
-    """What `DROP SCHEMA` needs besides the name."""
+    cascade: ClassVar[str] = ""
+    """This text follows the name in `DROP SCHEMA`, so that the schema's tables are dropped too."""
 
     def __init__(self) -> None:
         why = self.missing()
@@ -65,36 +64,37 @@ class SqlServer(ABC):
 
     @classmethod
     def missing(cls) -> str | None:
-        """Why no server can be started here; None when one can."""
+        """Return the reason why no server can be started here, or None if one can."""
         if cls.programs() is None:
-            return f"no {cls.engine} server programs (Debian: apt-get install {cls.packages})"
+            return (f"the {cls.engine} server is not installed; "
+f"on Debian, run: apt-get install {cls.packages}")
         if find_spec(cls.driver) is None:
-            return f"no {cls.driver} (pip install '{cls.driver_package}')"
+            return f"the driver {cls.driver} is not installed; run: pip install '{cls.driver_package}'"
         if os.geteuid() == 0 and _other_user() is None:
-            return "no user but root to run a server as"
+            return "a server refuses to run as root; run as another user, or create the user nobody"
         return None
 
     @classmethod
     @abstractmethod
     def programs(cls) -> Path | None:
-        """Where the server's programs are."""
+        """Return where the server's programs are, or None if they are not installed."""
 
     @abstractmethod
     def _make(self) -> list[str]:
-        """The command that makes an empty server in `directory`."""
+        """Return the command that creates the files of an empty server in `directory`."""
 
     @abstractmethod
     def _serve(self) -> list[str]:
-        """The command that runs it."""
+        """Return the command that runs the server."""
 
     @abstractmethod
     def url(self, schema: str = ..., user: str = ...) -> str:
-        """Where to find it; `schema` is where tables are looked for and made."""
+        """Return a URL of the server whose connections find and create tables in `schema`."""
 
     @property
     @abstractmethod
     def plain_url(self) -> str:
-        """Where to find it, for a program that chooses a schema later."""
+        """Return a URL of the server for a program that chooses its schema later."""
 
     def __enter__(self) -> Self:
         try:
@@ -105,7 +105,7 @@ class SqlServer(ABC):
             )
             if done.returncode:
                 said = (done.stderr + done.stdout).strip()[-300:]
-                raise UserError(f"{self.engine}: no server could be made: {said}")
+                raise UserError(f"cannot create the files of a {self.engine} server: {said}")
             self.start()
         except BaseException:
             self.__exit__()
@@ -118,8 +118,8 @@ class SqlServer(ABC):
         shutil.rmtree(self.directory, ignore_errors=True)
 
     def start(self) -> None:
-        """Start the server, and wait until it answers."""
-        assert self._process is None, "it runs already"
+        """Start the server, and wait until it accepts connections."""
+        assert self._process is None, "the server is already running"
         with open(self.directory / "log", "ab") as log:
             self._process = subprocess.Popen(
                 self._serve(),
@@ -131,13 +131,13 @@ class SqlServer(ABC):
                 start_new_session=True,
             )
         deadline = time.monotonic() + _START_S
-        while not self._answers():
+        while not self._accepts_connections():
             if self._process.poll() is not None or time.monotonic() > deadline:
                 text = (self.directory / "log").read_text(errors="replace")
                 raise UserError(f"{self.engine} did not start: {text.strip()[-300:]}")
             time.sleep(0.05)
 
-    def _answers(self) -> bool:
+    def _accepts_connections(self) -> bool:
         driver = driver_of(self.url(), str)
         try:
             driver.connect().close()
@@ -149,19 +149,19 @@ class SqlServer(ABC):
         return True
 
     def stop(self, by: int | None = None) -> None:
-        """End it, by a shutdown unless told otherwise."""
-        assert self._process is not None, "it does not run"
+        """End the server with the signal `by`. The default is a normal shutdown."""
+        assert self._process is not None, "the server is not running"
         self._process.send_signal(self.FAST if by is None else by)
         self._process.wait()
         self._process = None
 
     def restart_immediately(self) -> None:
-        """A crash of the server, and its recovery."""
+        """Crash the server, and start it again so that it recovers."""
         self.stop(self.CRASH)
         self.start()
 
     def new_schema(self) -> str:
-        """A URL whose tables are nobody else's."""
+        """Create an empty schema, and return a URL that uses it."""
         self._schemas += 1
         name = f"s{self._schemas}"
         with connected(self.url()) as connection:
@@ -170,14 +170,14 @@ class SqlServer(ABC):
 
 
 class PostgresServer(SqlServer):
-    """PostgreSQL; its schemas are of one database."""
+    """Runs PostgreSQL, with all schemas in one database."""
 
     engine = "postgres"
     driver = "psycopg"
     driver_package = "psycopg[binary]"
     packages = "postgresql"
     FAST, CRASH = signal.SIGINT, signal.SIGQUIT
-    and_all_in_it = " CASCADE"
+    cascade = " CASCADE"
     _SETTINGS: ClassVar = {
         "listen_addresses": "",
         "shared_buffers": "32MB",
@@ -200,7 +200,7 @@ class PostgresServer(SqlServer):
 
     def _program(self, name: str) -> str:
         where = self.programs()
-        assert where is not None, "`missing` looked for it"
+        assert where is not None, "`missing` has found the programs"
         return str(where / name)
 
     def _make(self) -> list[str]:
@@ -224,7 +224,7 @@ class PostgresServer(SqlServer):
 
 
 class MariadbServer(SqlServer):
-    """MariaDB; a schema is a database there."""
+    """Runs MariaDB, in which each schema is a database."""
 
     engine = "mariadb"
     driver = "pymysql"
@@ -264,7 +264,8 @@ class MariadbServer(SqlServer):
         ]
 
     def _places(self) -> list[str]:
-        """A server that starts removes the temporary files of others: so it has its own place."""
+        """Return the directories. A server that starts deletes the temporary files of other servers
+        in its tmpdir, so each server gets its own."""
         where = self.directory
         return ["--no-defaults", f"--datadir={where / 'data'}", f"--tmpdir={where}"]
 
@@ -277,13 +278,15 @@ class MariadbServer(SqlServer):
 
 
 SERVERS: dict[str, type[SqlServer]] = {it.engine: it for it in (PostgresServer, MariadbServer)}
-"""By the name of the engine; SQLite has none."""
+"""This maps the name of a database engine to its server. SQLite needs no server."""
 
 
 @contextmanager
 def server_for(backend: str) -> Iterator[None]:
-    """For `conform postgres` and its like: a server of our own; LYCHGATE_SQL_URL names another, on
-    which nothing of the run is left."""
+    """Provide the server that a backend of `lychgate conform` needs, if it needs one.
+
+    If LYCHGATE_SQL_URL names a server, use that one, and drop the run's schemas at the end.
+    """
     server = SERVERS.get(backend)
     if server is None:
         yield
@@ -299,7 +302,7 @@ def server_for(backend: str) -> Iterator[None]:
             ours = "SELECT schema_name FROM information_schema.schemata WHERE schema_name LIKE :it"
             with connected(os.environ[SERVER]) as connection:
                 for (name,) in connection.rows(ours, {"it": f"suite\\_{word}\\_%"}):
-                    connection.change(f"DROP SCHEMA {name}{server.and_all_in_it}")
+                    connection.change(f"DROP SCHEMA {name}{server.cascade}")
 
 
 def connected(url: str) -> closing[Connection]:

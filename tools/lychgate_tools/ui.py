@@ -1,11 +1,10 @@
-"""Shared by all commands: exit codes, errors, progress, tables and colours.
+"""All commands share these exit codes, errors, progress lines, tables and colours.
 
-Rules
-  * A mistake of the user or of the machine is a `UserError`: one line on stderr that says what to
-    do, and an exit code of `ExitCode`; a traceback is always a defect of this program.
-  * stdout carries the result and nothing else; progress goes to stderr.
-  * Output reads the same in a pipe, in 40 columns and with NO_COLOR set; a word says what a colour
-    says.
+A mistake of the user or a problem of the machine raises `UserError`, which becomes one line on
+stderr that says what to do. So a traceback always means a bug in this program.
+
+Only the result goes to stdout, so that a script can read it. Progress goes to stderr. Words say
+everything that a colour says, because output must also be readable in a pipe and with NO_COLOR.
 """
 
 from __future__ import annotations
@@ -26,22 +25,22 @@ from typing import TextIO, TypeAlias, TypeVar
 T = TypeVar("T")
 
 Subparsers: TypeAlias = "argparse._SubParsersAction[argparse.ArgumentParser]"
-"""The subcommands of a parser; argparse has no public name for it."""
+"""This is the type of a parser's subcommands, for which argparse has no public name."""
 
 
 class ExitCode(IntEnum):
-    """The same for every subcommand."""
+    """Every subcommand ends with one of these codes."""
 
-    OK = 0  # all well
-    SHORT = 1  # a check fell short
-    INCONCLUSIVE = 2  # it could not be measured here
-    FAULT = 3  # a fault of an adapter, a tool or the environment
-    USAGE = 4  # the command line asks for something that does not exist
+    OK = 0  # Every check passed.
+    SHORT = 1  # A check failed.
+    INCONCLUSIVE = 2  # The check could not be made on this machine.
+    FAULT = 3  # An adapter, a tool or the environment failed.
+    USAGE = 4  # The command line is wrong.
     INTERRUPTED = 130
 
 
 class UserError(Exception):
-    """Ends the command with one line and an exit code. The message names the remedy."""
+    """Ends the command with one line and an exit code. The message says what to do."""
 
     def __init__(self, message: str, code: int = ExitCode.FAULT) -> None:
         super().__init__(message)
@@ -50,20 +49,22 @@ class UserError(Exception):
 
 
 def nearest(name: str, known: Iterable[str]) -> str:
-    """`; did you mean X?`, or nothing when no known name is close."""
-    found = difflib.get_close_matches(name, sorted(known), n=1, cutoff=0.5)
-    return f"; did you mean {found[0]}?" if found else ""
+    """Return a suggestion such as `; did you mean X?`, or nothing if no known name is close."""
+    names = sorted(known)
+    longer = [it for it in names if it.startswith(name)]
+    found = longer if 1 <= len(longer) <= 3 else difflib.get_close_matches(name, names, 1, 0.5)
+    return f"; did you mean {' or '.join(found)}?" if found else ""
 
 
 def unknown(kind: str, name: str, known: Iterable[str]) -> UserError:
-    """The error for a name that does not exist: the nearest one, else all of them."""
+    """Return the error for an unknown name. It suggests close names, or else lists all names."""
     names = sorted(known)
     hint = nearest(name, names) or f"; there are: {', '.join(names) or 'none'}"
     return UserError(f"no {kind} named {name!r}{hint}", ExitCode.USAGE)
 
 
 def named(kind: str, name: str, known: Mapping[str, T]) -> T:
-    """The thing that the user has named. Raises the error of `unknown`."""
+    """Return the thing that the user has named, or raise the error of `unknown`."""
     if name not in known:
         raise unknown(kind, name, known)
     return known[name]
@@ -72,7 +73,7 @@ def named(kind: str, name: str, known: Mapping[str, T]) -> T:
 def add_command(
     subparsers: Subparsers, name: str, summary: str, example: str
 ) -> argparse.ArgumentParser:
-    """A subcommand's parser: its help ends with an example, and `--json` is always there."""
+    """Add the parser of a subcommand, with `--json` and with an example at the end of its help."""
     parser = subparsers.add_parser(
         name,
         help=summary,
@@ -80,7 +81,7 @@ def add_command(
         epilog=f"example:\n  {example}",
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    # without a default, which would undo a `--json` before an action: `dead --json list`
+    # A default would override a `--json` that comes before an action, as in `dead --json list`.
     parser.add_argument(
         "--json", action="store_true", default=argparse.SUPPRESS, help="print the result as JSON"
     )
@@ -102,14 +103,14 @@ _COLOURS = {"good": "32", "bad": "31", "note": "33"}
 
 
 def colour(text: str, kind: str, stream: TextIO | None = None) -> str:
-    """`text` in a colour, on a terminal that wants colours."""
+    """Return `text` in the colour of `kind` if the stream is a terminal that allows colours."""
     out = sys.stdout if stream is None else stream
     wanted = out.isatty() and not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb"
     return f"\x1b[{_COLOURS[kind]}m{text}\x1b[0m" if wanted else text
 
 
 def width(stream: TextIO | None = None) -> int:
-    """The columns to fill: the terminal's, or COLUMNS, or plenty when nothing says."""
+    """Return the number of columns of the terminal or of COLUMNS, or 200 if neither is known."""
     return _columns(stream) or 200
 
 
@@ -121,7 +122,7 @@ def _columns(stream: TextIO | None) -> int | None:
 
 
 def plain(text: str) -> str:
-    """Text of any kind in one line that a terminal only shows: what it would act on is escaped."""
+    """Escape newlines and control characters, so that a terminal cannot act on the text."""
     return "".join(
         char if char.isprintable() else char.encode("unicode_escape").decode("ascii")
         for char in text
@@ -131,7 +132,7 @@ def plain(text: str) -> str:
 def wrapped(
     text: str, first: str = "", rest: str = "", columns: int = 0, stream: TextIO | None = None
 ) -> list[str]:
-    """The lines of a text that fit the columns, if there are any to fit: a pipe has none."""
+    """Break a text into lines that fit the terminal. A pipe has no width, and gets one line."""
     limit = columns or _columns(stream)
     if limit is None or len(first) + len(text) <= limit:
         return [first + text]
@@ -141,12 +142,12 @@ def wrapped(
 
 
 def table(headers: Sequence[str], rows: Iterable[Sequence[object]], columns: int = 0) -> str:
-    """Rows under headers; where they do not fit, one block of `header: value` lines per row.
+    """Return a table. If it is too wide, each row becomes a block of `header: value` lines.
 
-    Numbers are set to the right. The first column names the row in both forms.
+    Numbers are aligned to the right. The first column must name the row, because it heads a block.
     """
     cells = [[_cell(value) for value in row] for row in rows]
-    assert all(len(row) == len(headers) for row in cells), "a row has another number of columns"
+    assert all(len(row) == len(headers) for row in cells), "a row needs one cell per header"
     limit = columns or width()
     widths = [max(len(row[i]) for row in [list(headers), *cells]) for i in range(len(headers))]
     if sum(widths) + 2 * (len(widths) - 1) > limit:
@@ -187,10 +188,10 @@ def _block(headers: Sequence[str], row: Sequence[str], limit: int) -> str:
 
 
 class Progress:
-    """A line on stderr for work that takes more than two seconds: done, rate, time left.
+    """Shows on stderr how far the work is, and the time left, once it has taken two seconds.
 
-    On a terminal the line is rewritten in place; elsewhere a plain line comes now and then. Safe
-    to call from several threads. Use as a context manager, so that the line is cleared at the end.
+    On a terminal, one line is rewritten in place. Elsewhere, a new line appears every 30 seconds.
+    Several threads may call it. Use it in a `with` block, which clears the line at the end.
     """
 
     _QUIET_S = 2.0
@@ -217,9 +218,9 @@ class Progress:
         self.clear()
 
     def update(self, done: float, note: str = "", share: float = 0.0) -> None:
-        """`done` of `total` units are done; `note` says what is being worked on.
+        """Report that `done` units are finished. `note` names the work that is in progress.
 
-        `share` (0 to 1) is how much of the whole time is over, where units do not tell.
+        If the units differ in length, `share` (0 to 1) says how much of the whole time is over.
         """
         now = time.monotonic()
         with self._guard:
@@ -230,7 +231,7 @@ class Progress:
             self._show(self.line(done, now - self._start, note, share))
 
     def line(self, done: float, elapsed: float, note: str = "", share: float = 0.0) -> str:
-        """The text of the line; apart from `update` so that it can be tested without a clock."""
+        """Return the progress line. This method reads no clock, so that a test can call it."""
         parts = [self.what]
         unit = f" {self.unit}" if self.unit else ""
         rate = done / elapsed if elapsed > 0 else 0.0
@@ -248,13 +249,13 @@ class Progress:
         return "  ".join(parts)
 
     def message(self, text: str) -> None:
-        """A line that stays, whatever the progress line does."""
+        """Print a line that the progress line will not overwrite."""
         with self._guard:
             self.clear()
             print(text, file=self._out, flush=True)
 
     def clear(self) -> None:
-        """Take the line away before something is written to stdout; the next update brings it."""
+        """Erase the line before something is written to stdout. The next update shows it again."""
         with self._guard:
             if self._shown:
                 print("\r" + " " * self._shown, end="\r", file=self._out, flush=True)
@@ -271,7 +272,7 @@ class Progress:
 
 
 def seconds(value: float) -> str:
-    """A duration as a person says it: `0.8 s`, `42 s`, `3 min 5 s`, `2 h 10 min`."""
+    """Return a duration for a person: `0.8 s`, `42 s`, `3 min 5 s`, `2 h 10 min`."""
     if value < 10:
         return f"{value:.1f} s"
     whole = round(value)
