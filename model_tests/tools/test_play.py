@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import io
 import json
+import os
+import subprocess
+import sys
 from collections.abc import Iterator
 
 import pytest
 
 from lychgate_tools.cli import main
 from lychgate_tools.play.game import END, Game
-from lychgate_tools.play.levels import LEVELS
+from lychgate_tools.play.puzzles import PUZZLES, moments
 
 ADD = "new;0;add:a"
 
@@ -27,7 +30,7 @@ def run_on(game: Game) -> None:
 def all_left(game: Game) -> Iterator[str]:
     """What is wrong with each thing that a crash may leave, before each step of a whole run."""
     while True:
-        yield from (it.broken for it in game.left())
+        yield from (it.broken for it in game.outcomes())
         if not game.choices():
             return
         game.play(0)
@@ -42,8 +45,7 @@ def test_a_planted_fault_is_seen_at_once_when_the_wrong_thing_survives() -> None
     """D10, D17: an add that is acknowledged before its fsync."""
     game = game_of(ADD, "no-fsync-data")
     run_on(game)
-    left = game.left()
-    assert [bool(it.broken) for it in left] == sorted(bool(it.broken) for it in left)
+    left = game.outcomes()
     assert not left[0].broken and left[-1].broken.startswith("acknowledged-add-lost")
     game.play(left[-1].state.digest())
     assert game.broken == left[-1].broken and game.is_over
@@ -53,17 +55,17 @@ def test_a_planted_fault_is_seen_at_once_when_the_wrong_thing_survives() -> None
     game.take_back()
     assert not game.broken and not game.is_over
     game.play(left[0].state.digest())
-    assert not game.broken and game.seen == left[0].outcome
+    assert not game.broken and game.seen == left[0].seen
 
 
 def test_after_a_crash_the_game_goes_on_with_what_survived() -> None:
     """D17: and the next crash is judged by everything that was acknowledged before."""
     game = game_of(ADD)
     run_on(game)
-    game.play(game.left()[0].state.digest())
+    game.play(game.outcomes()[0].state.digest())
     run_on(game)
-    assert {it.broken for it in game.left()} == {""}
-    assert all(("a", 11) in it.outcome.dead for it in game.left())
+    assert {it.broken for it in game.outcomes()} == {""}
+    assert all(("a", 11) in it.seen.dead for it in game.outcomes())
 
 
 def test_the_end_of_all_processes_loses_nothing() -> None:
@@ -101,25 +103,70 @@ def test_taking_back_gives_the_same_state_again() -> None:
         game_of(ADD).take_back()
 
 
-# --- levels -------------------------------------------------------------------------------------
+# --- puzzles ------------------------------------------------------------------------------------
 
 
-@pytest.mark.slow
-def test_a_level_is_won_by_the_cut_that_it_describes(capsys: pytest.CaptureFixture[str]) -> None:
-    """D17: the fault of the first level loses a record that was acknowledged."""
-    assert main(["play", "--puzzle", "1", "--moves", "c,1"]) == 0
-    said = capsys.readouterr().out
-    assert "You have one power cut" in said and "This would have worked" in said
-    assert "after add:a returns" in said and "Level 2 of" in said
-    assert main(["play", "--puzzle", "1", "--moves", ",,,,c,2"]) == 0
-    assert "You win: an acknowledged record is lost: a." in capsys.readouterr().out
+def played(puzzle: int, moves: str, capsys: pytest.CaptureFixture[str]) -> str:
+    """Return what the command prints in one puzzle, with single spaces in place of line breaks."""
+    assert main(["play", "--puzzle", str(puzzle), "--moves", moves]) == 0
+    return " ".join(capsys.readouterr().out.split("=== Puzzle")[1].split())
 
 
-def test_nobody_wins_the_last_level(capsys: pytest.CaptureFixture[str]) -> None:
-    """D12, D17: no power cut does damage to the store as it is."""
-    assert main(["play", "--puzzle", str(len(LEVELS)), "--moves", "c,1"]) == 0
-    assert "no other power cut would have done better" in capsys.readouterr().out
-    assert main(["play", "--puzzle", "9"]) == 4
+@pytest.mark.parametrize("number", range(1, len(PUZZLES)))
+def test_a_puzzle_is_won_by_its_solution_and_explains_itself_only_then(
+    number: int, capsys: pytest.CaptureFixture[str]
+) -> None:
+    puzzle = PUZZLES[number - 1]
+    steps = moments(puzzle, "portable")
+    at, choice = next(
+        (at, choice)
+        for at, step in enumerate(steps)
+        for choice, outcome in enumerate(step.outcomes, 1)
+        if outcome.broken
+    )
+    assert f"Cut the power after step {at + 1}." in played(number, "s", capsys)
+    said = played(number, f"c {'n ' * at} c {choice}", capsys)
+    before, _, after = said.partition("You win")
+    assert before.count("Try again") == 1 and "a power cut may leave" in before
+    for secret in ("on purpose", puzzle.explanation, "our change"):
+        assert secret in after and secret not in before
+    assert "BROKEN" not in before and "✗" not in before
+
+
+def test_a_step_shows_the_cache_and_what_a_power_cut_may_leave(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    assert played(2, "n n n n", capsys).endswith(
+        "The store renames the temporary file over the dead-letter file. "
+        "dead-letter file in the cache: [q] a power cut may leave: [q] or [p, q] "
+        "temporary file in the cache: [no file] a power cut may leave: [no file] or [q]"
+    )
+
+
+def test_a_record_that_was_not_acknowledged_may_be_lost(capsys: pytest.CaptureFixture[str]) -> None:
+    """The same choice misses before the call has returned, and wins after it."""
+    for moves, solved in (("n n b c 2", []), ("n n b c 2 n c 2", [1])):
+        assert main(["play", "--json", "--moves", moves]) == 0
+        assert json.loads(capsys.readouterr().out) == {"solved": solved}
+
+
+def test_the_last_puzzle_has_no_solution(capsys: pytest.CaptureFixture[str]) -> None:
+    before, _, after = played(len(PUZZLES), "c s", capsys).partition("There is no solution.")
+    assert "real store" in after and "real store" not in before
+
+
+def test_a_person_at_a_terminal_gets_a_prompt_and_may_mistype() -> None:
+    terminal, its_end = os.openpty()
+    os.write(terminal, b"what\nb\n\n\n\nc\n9\n2\nq\n")
+    try:
+        command = [sys.executable, "-m", "lychgate_tools.cli", "play"]
+        done = subprocess.run(command, stdin=its_end, capture_output=True, text=True, timeout=300)
+    finally:
+        os.close(terminal)
+        os.close(its_end)
+    assert (done.returncode, done.stderr, done.stdout.count("> ")) == (0, "", 9)
+    for text in ("This is the first step.", "The store has finished.", "from 1 to 2", "You win"):
+        assert text in done.stdout
 
 
 # --- the command --------------------------------------------------------------------------------
@@ -129,13 +176,13 @@ def test_a_game_from_a_pipe(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """Moves are read line by line; a broken promise is said in words and by the exit code."""
-    moves = "?\n\nt\nr\nc\nu\nc\n2\n"
+    moves = "?\n\nt\nr\nc\nb\nc\n2\n"
     monkeypatch.setattr("sys.stdin", io.StringIO(moves))
     assert main(["play", ADD, "--mutant", "no-fsync-data", "--hints"]) == 1
     said = capsys.readouterr().out
-    assert "SIGKILL before its first step" in said
-    assert "What survives?" in said and "BROKEN acknowledged-add-lost" in said
-    assert "\x1b" not in said and "which?" not in said
+    assert "is killed before its first step" in said
+    assert "What does it leave?" in said and "BROKEN, because an acknowledged record" in said
+    assert "\x1b" not in said and "> " not in said
 
 
 def test_a_game_can_be_replayed_as_a_plan(capsys: pytest.CaptureFixture[str]) -> None:
@@ -153,7 +200,8 @@ def test_it_fits_a_narrow_terminal(
 ) -> None:
     """40 columns, whatever is shown."""
     monkeypatch.setenv("COLUMNS", "40")
-    assert main(["play", "--moves", "n n n r c 1 q"]) == 0
+    assert main(["play", "two;0;add:a/remove:p", "--moves", "? n n n r c 1 q"]) == 0
+    assert main(["play", "--puzzle", "4", "--moves", "n n n n n c 1 q"]) == 0
     long = [line for line in capsys.readouterr().out.splitlines() if len(line) > 40]
     assert not long
 
@@ -164,9 +212,12 @@ def test_it_fits_a_narrow_terminal(
         (["--mutant", "no-fsync-dat"], "did you mean no-fsync-data?"),
         (["--model", "ext5"], "ext4"),
         (["nonsense"], "start;frequency;steps"),
-        (["--moves", "99"], "no choice"),
-        (["--moves", "jump"], "no move is called"),
-        (["--moves", "c 99"], "choose 1 to"),
+        (["--puzzle", "9"], "invalid choice"),
+        (["--hints"], "need a WORKLOAD"),
+        ([ADD, "--puzzle", "1"], "does not go with"),
+        ([ADD, "--moves", "99"], "no choice 99"),
+        ([ADD, "--moves", "jump"], "no move is called"),
+        ([ADD, "--moves", "c 99"], "choose 1 to"),
     ],
 )
 def test_mistakes_are_told(words: list[str], text: str, capsys: pytest.CaptureFixture[str]) -> None:

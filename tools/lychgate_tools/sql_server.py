@@ -66,10 +66,14 @@ class SqlServer(ABC):
     def missing(cls) -> str | None:
         """Return the reason why no server can be started here, or None if one can."""
         if cls.programs() is None:
-            return (f"the {cls.engine} server is not installed; "
-f"on Debian, run: apt-get install {cls.packages}")
+            return (
+                f"the {cls.engine} server is not installed; "
+                f"on Debian, run: apt-get install {cls.packages}"
+            )
         if find_spec(cls.driver) is None:
-            return f"the driver {cls.driver} is not installed; run: pip install '{cls.driver_package}'"
+            return (
+                f"the driver {cls.driver} is not installed; run: pip install '{cls.driver_package}'"
+            )
         if os.geteuid() == 0 and _other_user() is None:
             return "a server refuses to run as root; run as another user, or create the user nobody"
         return None

@@ -1,7 +1,7 @@
-"""A person drives a small store on the simulated disk, and the oracle says what broke.
+"""`lychgate play` lets a person crash a small store on the simulated disk.
 
-game      the moves: a worker's next step, a kill, a crash and what it leaves; taking them back
-screen    a game as lines of text
-levels    one power cut in each of five stores: lose a record
-command   `lychgate play`: reads moves from a person or a pipe
+game      makes the moves: the next step of a worker, a kill, or a power cut and what it leaves
+screen    shows the files and the possible moves as text
+puzzles   sets five puzzles, in each of which the player tries to lose a record with one power cut
+command   reads the moves from a person, a pipe or the command line
 """

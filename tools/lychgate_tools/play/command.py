@@ -1,8 +1,7 @@
-"""`lychgate play`: a game with levels; or drive a small store step by step, and crash it.
+"""`lychgate play` sets five puzzles, or lets the player choose every step of a workload.
 
-Without a workload, a fault or moves it is a game: you have one power cut, lose a record (`levels`).
-Moves come from a person, one to a line, from a pipe, or from `--moves`. Nothing but memory is
-touched: files, processes and crashes are simulated.
+The moves come from `--moves`, or else from standard input, one on each line. Files, processes and
+power cuts are all simulated, so the command changes nothing on the real disk.
 """
 
 from __future__ import annotations
@@ -13,193 +12,182 @@ from collections.abc import Callable, Iterator
 from contextlib import closing
 
 from lychgate_conformance.crash.models import VERDICT_MODELS
-from lychgate_tools.play import levels
+from lychgate_tools.play import puzzles, screen
 from lychgate_tools.play.game import END, Game
-from lychgate_tools.play.levels import LEVELS
-from lychgate_tools.play.screen import HELP, board, judgement, question, seen_text
 from lychgate_tools.simulator.mutant import find_mutant
 from lychgate_tools.simulator.target import ENGINE
-from lychgate_tools.ui import ExitCode, UserError, print_json
+from lychgate_tools.ui import ExitCode, UserError, print_json, wrapped
 
-_DEFAULT = "two;0;add:a/remove:p"
-
-EXAMPLE = (
-    """lychgate play
+EXAMPLE = f"""lychgate play
   lychgate play --puzzle 3
-  lychgate play --mutant no-fsync-data
-  lychgate play 'two;0;add:a|list/remove:p' --model ext4
-  lychgate play --moves 'n n c 1' --json
+  lychgate play 'two;0;add:a/remove:p' --model ext4
+  lychgate play --mutant no-fsync-data --moves 'r c 2' --json
 
-moves in a store of your own choice:
-"""
-    + HELP
-)
+Without a WORKLOAD or --mutant, you get five puzzles. In each, you try to lose a
+record with one power cut, as often as you like. These are the moves:
+{puzzles.KEYS}
+
+With a WORKLOAD or --mutant, you play freely: you choose every step and kill.
+The exit code is 1 if you have broken a guarantee. These are the moves:
+{screen.KEYS}
+
+In the workload 'two;0;add:a/remove:p', the store begins with two dead tasks
+(p and q), and fsyncs its log at once. One worker adds the dead task a, and a
+second worker removes p."""
+
+Say = Callable[..., None]
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
-        "--puzzle", type=int, metavar="N", help=f"start at level 1 to {len(LEVELS)}"
-    )
-    parser.add_argument(
         "workload",
         nargs="?",
         metavar="WORKLOAD",
-        help=f"start;frequency;steps, as for `explore --workload` (default: {_DEFAULT})",
-    )
-    parser.add_argument("--mutant", metavar="NAME", help="a store with this injected fault")
-    parser.add_argument(
-        "--model", default="portable", choices=VERDICT_MODELS, help="the file-system model"
+        help="play freely with these calls, written as start;frequency;steps",
     )
     parser.add_argument(
-        "--kills", metavar="N", type=int, default=1, help="processes killed, at most (1)"
+        "--puzzle",
+        type=int,
+        choices=range(1, len(puzzles.PUZZLES) + 1),
+        help="begin with this puzzle (default: 1)",
     )
-    parser.add_argument("--moves", metavar="MOVES", help="play these moves, then stop")
     parser.add_argument(
-        "--hints", action="store_true", help="show which outcomes break a guarantee"
+        "--mutant", metavar="NAME", help="play freely with a store that has this deliberate bug"
+    )
+    parser.add_argument(
+        "--model",
+        default="portable",
+        choices=VERDICT_MODELS,
+        help="offer only what a power cut may leave on this file system (default: portable)",
+    )
+    parser.add_argument(
+        "--moves", metavar="MOVES", help="make these moves, separated by spaces, and then quit"
+    )
+    parser.add_argument(
+        "--kills", metavar="N", type=int, help="in free play, allow N kills (default: 1)"
+    )
+    parser.add_argument(
+        "--hints", action="store_true", help="in free play, say which outcomes break a guarantee"
     )
 
 
 def run(args: argparse.Namespace) -> int:
-    own = args.workload or args.mutant or args.json or args.hints or args.model != "portable"
-    if args.puzzle is not None or not (own or args.moves):
-        return _levels(args)
-    game = _game(args)
-    talk = _Talk(game, hints=args.hints, silent=args.json)
-    typed = _typed(lambda: "which? " if talk.is_choosing else "move? ")
-    words = typed if args.moves is None else iter(args.moves.split())
-    if args.json and args.moves is None:
-        words = (line.strip() for line in sys.stdin)
-    with closing(game):
-        talk.show()
-        for word in words:
-            if not talk.hear(word):
-                break
+    def say(*lines: str) -> None:
+        if not args.json:
+            print(*lines, sep="\n", flush=True)
+
+    is_person = args.moves is None and sys.stdin.isatty()
+    words = _typed(is_person and not args.json) if args.moves is None else iter(args.moves.split())
+    if args.workload or args.mutant:
+        return _play_freely(args, words, say, is_person)
+    if args.hints or args.kills is not None:
+        raise UserError("--hints and --kills need a WORKLOAD or --mutant", ExitCode.USAGE)
+    session = puzzles.Session(words, say, args.model)
+    session.play(args.puzzle or 1)
     if args.json:
-        seen = None if game.seen is None else seen_text(game.seen)
-        found = {"moves": game.moves, "broken": game.broken or None, "seen": seen}
-        print_json({**found, "replay": game.command()})
-    return ExitCode.SHORT if game.broken else ExitCode.OK
+        print_json({"solved": session.solved})
+    return ExitCode.OK
 
 
-def _levels(args: argparse.Namespace) -> int:
-    first = args.puzzle or 1
-    if not 1 <= first <= len(LEVELS):
-        raise UserError(f"there are levels 1 to {len(LEVELS)}", ExitCode.USAGE)
-    words = iter(args.moves.split(",")) if args.moves is not None else _typed(lambda: "> ")
-    return levels.play(first, words, lambda *lines: print(*lines, sep="\n", flush=True))
-
-
-def _game(args: argparse.Namespace) -> Game:
-    target = args.mutant or ENGINE
-    usual = _DEFAULT if target == ENGINE else find_mutant(target).workload
-    try:
-        return Game(target, args.workload or usual, args.model, args.kills)
-    except ValueError as error:
-        raise UserError(str(error), ExitCode.USAGE) from error
-
-
-def _typed(prompt: Callable[[], str]) -> Iterator[str]:
-    """Lines without their ends, as long as there are any."""
+def _typed(with_prompt: bool) -> Iterator[str]:
+    """Yield the lines of standard input without their ends."""
     while True:
-        if sys.stdin.isatty():
-            print(prompt(), end="", flush=True)
+        if with_prompt:
+            print("> ", end="", flush=True)
         line = sys.stdin.readline()
         if not line:
             return
         yield line.strip()
 
 
-class _Talk:
-    """What is said to each word."""
+def _play_freely(args: argparse.Namespace, words: Iterator[str], say: Say, is_person: bool) -> int:
+    if args.puzzle:
+        raise UserError("--puzzle does not go with a WORKLOAD or --mutant", ExitCode.USAGE)
+    workload = args.workload or find_mutant(args.mutant).workload
+    kills = 1 if args.kills is None else args.kills
+    try:
+        game = Game(args.mutant or ENGINE, workload, args.model, kills)
+    except ValueError as error:
+        raise UserError(str(error), ExitCode.USAGE) from error
+    dialogue = _Dialogue(game, say, args.hints)
+    with closing(game):
+        if args.mutant:
+            say(*wrapped(f"We broke this store on purpose: {find_mutant(args.mutant).about}."))
+        say(*screen.board(game))
+        while not game.is_over and (word := next(words, "q")) != "q":
+            try:
+                dialogue.answer(word)
+            except ValueError as error:
+                if not is_person:
+                    raise UserError(f"move {word!r}: {error}", ExitCode.USAGE) from error
+                say(*wrapped(f"That does not work: {error}. Type ? for the moves."))
+    if args.json:
+        seen = None if game.seen is None else screen.seen_text(game.seen)
+        found = {"moves": game.moves, "broken": game.broken or None, "seen": seen}
+        print_json({**found, "replay": game.command()})
+    return ExitCode.SHORT if game.broken else ExitCode.OK
 
-    def __init__(self, game: Game, *, hints: bool, silent: bool) -> None:
-        self.game = game
-        self.hints = hints
-        self.silent = silent
-        self._left: list[str] = []
-        """Digests of the crash states among which the player must choose now."""
 
-    @property
-    def is_choosing(self) -> bool:
-        return bool(self._left)
+class _Dialogue:
+    """Makes the player's moves in free play, and shows their results."""
 
-    def show(self) -> None:
-        if not self.silent:
-            self._say(*board(self.game))
+    def __init__(self, game: Game, say: Say, hints: bool) -> None:
+        self._game = game
+        self._say = say
+        self._hints = hints
+        self._offered: list[str] = []
+        """After a power cut, the player must choose one of the crash states with these digests."""
 
-    def hear(self, word: str) -> bool:
-        """Answer one word; False when the game is over."""
-        try:
-            return self._hear(word)
-        except ValueError as error:
-            if not sys.stdin.isatty():
-                raise UserError(f"move {word!r}: {error}", ExitCode.USAGE) from error
-            self._say(f"  {error}; ? for help")
-            return True
-
-    def _hear(self, word: str) -> bool:
-        game = self.game
-        if word == "q":
-            return False
+    def answer(self, word: str) -> None:
+        """Do what one word asks for. Raise `ValueError` if that is not possible now."""
+        game = self._game
         if word in ("?", "h", "help"):
-            self._say(*HELP.splitlines())
+            self._say(*screen.keys(screen.KEYS))
         elif word == "t":
-            self._say(*(f"  worker {who}  {step}" for who, step, _ in game.run.trace))
+            self._say(*(f"  worker {worker}  {step}" for worker, step, _ in game.run.trace))
         elif word == "p":
             self._say(f"  {game.command()}")
-        elif word == "u" and self.is_choosing:
-            self._left = []
-            self.show()
-        elif self.is_choosing:
+        elif self._offered:
             self._choose(word)
         elif word == "c":
-            self._ask()
+            outcomes = game.outcomes()
+            self._offered = [outcome.state.digest() for outcome in outcomes]
+            self._say(*screen.question(outcomes, game.cache(), self._hints))
         else:
             self._move(word)
-        return not game.is_over
+            self._show(is_judged=game.is_over)
 
     def _move(self, word: str) -> None:
-        game = self.game
-        if word == "u":
+        game = self._game
+        if word == "b":
             game.take_back()
         elif word == "e":
             game.play(END)
-            self._judged()
-        elif word in ("n", "r"):
-            before = game.durability()
+        elif word == "r":
             while game.choices():
                 game.play(0)
-                if word == "n" and game.durability() != before:
-                    break
-        elif not word or word.isdigit():
+        elif word == "n":
+            before = game.durability()
+            while game.choices() and game.durability() == before:
+                game.play(0)
+        elif not word or word.isdecimal():
             game.play(int(word or "1") - 1)
         else:
             raise ValueError(f"no move is called {word!r}")
-        if game.broken and word != "e":
-            self._judged()
-        elif not game.is_over:
-            self.show()
-
-    def _ask(self) -> None:
-        left = self.game.left()
-        self._left = [it.state.digest() for it in left]
-        self._say(*question(left, self.game.cache(), self.hints))
 
     def _choose(self, word: str) -> None:
-        if not word.isdigit() or not 1 <= int(word) <= len(self._left):
-            raise ValueError(f"choose 1 to {len(self._left)}, or u to go on without a crash")
-        self.game.play(self._left[int(word) - 1])
-        self._left = []
-        self._judged()
-        if not self.game.is_over:
-            self.show()
+        if word != "b":
+            if not word.isdecimal() or not 1 <= int(word) <= len(self._offered):
+                raise ValueError(f"choose 1 to {len(self._offered)}, or b to undo the power cut")
+            self._game.play(self._offered[int(word) - 1])
+        self._offered = []
+        self._show(is_judged=word != "b")
 
-    def _judged(self) -> None:
-        self._say(*judgement(self.game))
-        if self.game.broken:
-            self._say(f"again: {self.game.command()}")
-
-    def _say(self, *lines: str) -> None:
-        if not self.silent:
-            for line in lines:
-                print(line, flush=True)
+    def _show(self, is_judged: bool) -> None:
+        game = self._game
+        if is_judged:
+            self._say(*screen.judgement(game))
+        if game.broken:
+            self._say(f"This command replays the game: {game.command()}")
+        if not game.is_over:
+            self._say(*screen.board(game))

@@ -1,13 +1,8 @@
-"""The game of `lychgate play`: one run of the simulator, with a person in the place of chance.
+"""A game is one run of the simulator, in which a person makes the choices.
 
-Rules of this file
-  * A game is its moves: a choice of the run (an integer), END (every process ends and another one
-    opens the store), or the digest of the state that a crash of the host leaves. Taking one back
-    plays the others again, so nothing here needs to be undone.
-  * The simulator does all of it: who can go, what a crash may leave, what a new process sees, and
-    the verdict. A game can be given away as a plan (`lychgate replay`).
-  * What a crash may leave is grouped by what a new process then sees; of each group the state that
-    hides least is offered.
+The simulator decides who can take a step, what a power cut may leave, and whether a guarantee is
+broken. So `lychgate replay` can repeat a game. To take a move back, we play all earlier moves
+again, which is simpler than undoing one.
 """
 
 from __future__ import annotations
@@ -21,40 +16,42 @@ from lychgate_tools.simulator.replay import Playback, command
 from lychgate_tools.simulator.workload import parse_workload
 
 END = "end"
-"""The move that ends every process, without a crash of the host."""
+"""This move ends every process without a power cut, and lets a new process open the store."""
 
 Move = int | str
+"""A move is the index of a choice, END, or the digest of the state that a power cut leaves."""
+
 PHASES_MAX = 3
 
 
 @dataclass(frozen=True, slots=True)
 class Choice:
-    """A step that somebody can take now."""
+    """A step that a worker can take now, or a kill of that worker."""
 
     worker: int
     call: str
-    """The facade call that it belongs to."""
+    """The step belongs to this call of the backend, such as `add:a`."""
     step: str
-    """The step with its arguments; empty where the call has not begun."""
+    """This names the step and its file. It is empty if the call has not begun."""
     killed: bool = False
     keeps: int = 0
-    """How many bytes of its write a killed worker leaves."""
+    """A killed worker leaves this many bytes of its write."""
 
 
 @dataclass(frozen=True, slots=True)
-class Left:
-    """Something that a crash of the host may leave."""
+class Outcome:
+    """What the next process sees after a power cut. Many crash states can have one outcome."""
 
     state: CrashState
-    images: int
-    """How many crash states a new process sees alike."""
-    outcome: RecoveryOutcome
+    """This is the simplest crash state that has the outcome."""
+    states: int
+    seen: RecoveryOutcome
     broken: str
-    """What is wrong with it; empty when nothing is."""
+    """This says which guarantee is broken. It is empty if all of them hold."""
 
 
 class Game(Playback):
-    """One game. Every method but `play` and `take_back` only looks."""
+    """Only `play` and `take_back` change a game. The other methods read it."""
 
     def __init__(self, target: str, workload: str, model: str = "portable", kills: int = 1) -> None:
         self._start(RunPlan(parse_workload(workload), target, model, setting=Setting(kills)))
@@ -72,7 +69,7 @@ class Game(Playback):
         return bool(self.broken) or len(self.plan.phases) == self.run.depth
 
     def choices(self) -> list[Choice]:
-        """Who can take a step, and who can be killed before or within it."""
+        """Return the steps that workers can take now, and then the ways to kill the first one."""
         if self.is_over:
             return []
         able = self.run.enabled()
@@ -87,13 +84,13 @@ class Game(Playback):
         return found
 
     def play(self, move: Move) -> None:
-        """Make a move. ValueError when it cannot be made."""
+        """Make a move, or raise `ValueError` if it is not possible."""
         if self.is_over:
             raise ValueError("the game is over")
         with self.target.constants():
             if isinstance(move, int):
                 if not 0 <= move < len(self.choices()):
-                    raise ValueError(f"there is no choice {move}")
+                    raise ValueError(f"there is no choice {move + 1}")
                 self.take(move)
                 self.check_end()
             else:
@@ -104,7 +101,7 @@ class Game(Playback):
         self.moves.append(move)
 
     def take_back(self) -> None:
-        """The last move has not been made. ValueError when there is none."""
+        """Take the last move back, or raise `ValueError` if there is none."""
         if not self.moves:
             raise ValueError("there is no move to take back")
         moves = self.moves[:-1]
@@ -116,20 +113,23 @@ class Game(Playback):
     # --- looking ----------------------------------------------------------------------------------
 
     def cache(self) -> CrashState:
-        """What every process sees now."""
+        """Return the files as every process sees them now."""
         return cached_state(self.run.machine.disk)
 
     def states(self) -> tuple[list[CrashState], str]:
-        """What a crash of the host may leave now, and what was left out, if anything."""
+        """Return the states that a power cut may leave now, and a note on any that are left out."""
         found = self.enumerator.at(self.run.machine.disk)
         return list(found.states()), found.partial
 
     def durability(self) -> tuple[CrashState, frozenset[CrashState]]:
-        """What stands in the files now, and what a crash of the host may leave of it."""
+        """Return the files in the cache, and the states that a power cut may leave."""
         return self.cache(), frozenset(self.states()[0])
 
-    def left(self) -> list[Left]:
-        """The same, one for each thing that a new process sees; sound ones first."""
+    def outcomes(self) -> list[Outcome]:
+        """Return the outcomes of a power cut, sorted by what the next process sees.
+
+        The order must not depend on the verdicts, because it would then give the solution away.
+        """
         oracle = self.run.oracle.clone()
         oracle.crash()
         groups: dict[tuple[RecoveryOutcome, str], list[CrashState]] = {}
@@ -137,16 +137,21 @@ class Game(Playback):
             for state in self.states()[0]:
                 groups.setdefault(self.recover(state, oracle), []).append(state)
         found = []
-        for (outcome, broken), images in groups.items():
-            example = min(images, key=lambda it: (bool(it.hidden), _size(it)))
-            found.append(Left(example, len(images), outcome, broken))
-        return sorted(found, key=lambda it: (bool(it.broken), -it.images, it.state.paths))
+        for (outcome, broken), states in groups.items():
+            example = min(states, key=_complexity)
+            found.append(Outcome(example, len(states), outcome, broken))
+        return sorted(
+            found, key=lambda it: (-len(it.seen.dead), -len(it.seen.tasks), repr(it.seen))
+        )
 
     def command(self) -> str:
-        """The command that replays the game so far."""
+        """Return the command that replays the game so far."""
         is_open = self.taken or not self.plan.phases
         return command(self.plan.then(RunPhase(tuple(self.taken))) if is_open else self.plan)
 
 
-def _size(state: CrashState) -> int:
-    return sum(map(len, state.files().values()))
+def _complexity(state: CrashState) -> tuple[int, bool, int]:
+    """Rank crash states so that those with whole lines and with small files come first."""
+    contents = state.files().values()
+    torn = sum(not content.endswith(b"\n") for content in contents if content)
+    return torn, bool(state.hidden), sum(map(len, contents))

@@ -1,133 +1,142 @@
-"""Shows a game as text: the files, the possible moves, the outcomes of a crash.
+"""Shows a game as text: the files, the possible moves, and the outcomes of a power cut.
 
-Rules of this file
-  * Contents are shown as the pieces of `lychgate explain`: a record `p`, a torn line `p~`, a bad
-    one `!p`, a removal `-p`, NULs `0*5`, a mark in brackets. The bytes are in the plan's replay.
-  * Every line fits the terminal, or is wrapped; a word says what a colour says.
+One content of a file stands in brackets, in the words that the pictures of a trace use. A file is
+never marked as bad here, because that would give the solution of a puzzle away.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from posixpath import basename
 
-from lychgate_conformance.crash.state import Content, CrashState
-from lychgate_tools.page.figure import in_words
+from lychgate_conformance.crash.state import CrashState
+from lychgate_tools.page.disk import files_of
+from lychgate_tools.page.figure import disk_label, in_words
 from lychgate_tools.page.file_contents import of_file
-from lychgate_tools.play.game import Choice, Game, Left
+from lychgate_tools.page.from_simulator import finding_in_words
+from lychgate_tools.page.trace import Content, File
+from lychgate_tools.play.game import Choice, Game, Outcome
 from lychgate_tools.simulator.recovery import RecoveryOutcome
-from lychgate_tools.ui import colour, table, wrapped
+from lychgate_tools.ui import colour, counted, wrapped
 
-_WAYS_MAX = 3
-"""Contents that are shown of one file; further ones are counted."""
+KEYS = """\
+  a number    take that step, which may be a kill; Enter takes the first one
+  n           run until a file changes, in the cache or on the disk
+  r           run to the end, by always taking the first step
+  c           cut the power, and choose what it leaves
+  e           end all processes without a power cut, and open the store again
+  b           go back one move
+  t           list all steps so far
+  p           print the command that replays this game
+  q           quit"""
 
-HELP = """\
-  a number   take that step (Enter: the first); a kill is a step, too
-  n          run on to the next change of a file, or of what a crash may leave of it
-  r          run on to the end: the first step again and again
-  c          the host crashes: choose what survives
-  e          every process ends, the host does not: another one opens the store
-  u          take the last move back
-  t          tell all steps so far
-  p          print the command that replays this game
-  q          stop"""
+_KEY_WIDTH = 14
+_NO_BREAK = "\N{NO-BREAK SPACE}"
+
+
+def keys(text: str) -> Iterator[str]:
+    """Yield the lines of a list of keys, wrapped for a narrow terminal."""
+    for line in text.splitlines():
+        yield from wrapped(line[_KEY_WIDTH:], line[:_KEY_WIDTH], " " * _KEY_WIDTH)
+
+
+def files(game: Game) -> tuple[File, ...]:
+    """Return the files as they are in the cache, each with what a power cut may leave of it."""
+    states, _ = game.states()
+    return files_of(_by_name(game.cache()), ((_by_name(it), False) for it in states), of_file)
+
+
+def contents(state: CrashState) -> dict[str, Content]:
+    """Return the content of each file in one crash state, by the name of the file."""
+    return {name: of_file(name, content) for name, content in _by_name(state).items()}
+
+
+def _by_name(state: CrashState) -> dict[str, bytes]:
+    return {basename(path): content for path, content in state.files().items()}
+
+
+def boxed(content: Content) -> str:
+    return f"[{in_words(content)}]"
+
+
+def file_lines(file: File) -> Iterator[str]:
+    """Yield the name of a file, its content in the cache, and what a power cut may leave."""
+    survivors = [boxed(survivor.content) for survivor in file.disk] + ["others"] * file.is_sample
+    yield f"  {file.name}"
+    for label, boxes in (
+        ("in the cache:", [boxed(file.cache)]),
+        (f"{disk_label(file)}:", survivors),
+    ):
+        text = " or ".join(box.replace(" ", _NO_BREAK) for box in boxes)
+        for line in wrapped(f"{label:<22} {text}", " " * 4, " " * 6):
+            yield line.replace(_NO_BREAK, " ")
 
 
 def board(game: Game) -> Iterator[str]:
-    """The state of a game, and what can be done."""
+    """Yield the files of a game, and the steps that the player can choose."""
     states, partial = game.states()
-    rows = [
-        (_short(path), text_of(path, content), _ways(path, content, states))
-        for path, content in _files(game.cache())
-    ]
-    ghosts = {path for state in states for path, _ in _files(state)}
-    for path in sorted(ghosts - {path for path, _ in _files(game.cache())}):
-        rows.append((_short(path), "no such name", _ways(path, None, states)))
-    more = f" (and more: {partial})" if partial else ""
-    text = f"move {len(game.moves)}: a crash of the host may leave {_images(len(states))}{more}"
-    yield from wrapped(text)
-    if rows:
-        yield table(("file", "every process sees", "a host crash may leave"), rows)
+    count = counted(len(states), "crash state")
+    more = f", and more: {partial}" if partial else ""
+    yield ""
+    yield from wrapped(f"Move {len(game.moves)}. A power cut may now leave {count}{more}.")
+    for file in files(game):
+        yield from file_lines(file)
     yield from _choices(game.choices())
 
 
 def _choices(choices: Sequence[Choice]) -> Iterator[str]:
-    for number, it in enumerate(choices, 1):
-        what = it.step or "begins"
-        if it.killed:
-            part = f"after {it.keeps} bytes of" if it.keeps else "before"
-            what = f"SIGKILL {part} {it.step.partition('(')[0] or 'its first step'}"
-        yield from wrapped(f"worker {it.worker}  {it.call}  {what}", f"{number:3}  ", " " * 7)
     if not choices:
-        text = "everybody is done; the host may still crash (c), or the processes end (e)"
-        yield from wrapped(text, "  ", "  ")
+        yield from wrapped("All workers have finished. Type c to cut the power, or e to end them.")
+        return
+    yield from wrapped("What happens next? Type a number, or ? for the other moves.")
+    for number, choice in enumerate(choices, 1):
+        text = f"takes the step {choice.step}" if choice.step else "begins"
+        if choice.killed:
+            moment = f"after {counted(choice.keeps, 'byte')} of" if choice.keeps else "before"
+            text = f"is killed {moment} {choice.step.partition('(')[0] or 'its first step'}"
+        line = f"Worker {choice.worker} ({choice.call}) {text}."
+        yield from wrapped(line, f"{number:3}  ", " " * 5)
 
 
-def question(left: Sequence[Left], cache: CrashState, hints: bool) -> Iterator[str]:
-    """What a crash may leave, one line or more for each thing that a new process then sees."""
-    yield from wrapped("What survives? A new process will then see one of these:")
-    for number, it in enumerate(left, 1):
-        text = f"{seen_text(it.outcome)}  ({_images(it.images)})"
-        yield from wrapped(text, f"{number:3}  ", " " * 7)
-        for path, content in _files(it.state):
-            if content != cache.get(path):
-                yield from wrapped(f"{_short(path)}: {text_of(path, content)}", " " * 7, " " * 9)
-        for path, _ in _files(cache):
-            if it.state.get(path) is None:
-                yield from wrapped(f"{_short(path)}: gone", " " * 7)
+def question(outcomes: Sequence[Outcome], cache: CrashState, hints: bool) -> Iterator[str]:
+    """Yield the outcomes of a power cut, each with the files that differ from the cache."""
+    yield ""
+    yield from wrapped("The power fails. What does it leave? Type a number.")
+    before, indent = contents(cache), " " * 5
+    for number, outcome in enumerate(outcomes, 1):
+        yield from wrapped(seen_text(outcome.seen), f"{number:3}  ", indent)
+        after = contents(outcome.state)
+        for name in sorted(before | after):
+            if before.get(name) != after.get(name):
+                yield from wrapped(f"{name} {boxed(after.get(name))}", indent, indent)
         if hints:
-            yield from wrapped(it.broken or "every guarantee holds", " " * 7, " " * 9)
+            yield from wrapped(_verdict(outcome.broken), indent, indent)
 
 
-def seen_text(outcome: RecoveryOutcome) -> str:
-    """What a new process sees."""
-    if outcome.error:
-        return outcome.error
-    dead, tasks = (" ".join(key for key, _ in it) or "none" for it in (outcome.dead, outcome.tasks))
-    return f"dead tasks: {dead}; waiting tasks: {tasks}"
+def seen_text(seen: RecoveryOutcome, with_waiting: bool = True) -> str:
+    """Return a sentence that says what the next process finds when it opens the store."""
+    if seen.error:
+        return f"The next process cannot open the store: {seen.error}"
+    dead, waiting = _tasks("dead", seen.dead), _tasks("waiting", seen.tasks)
+    found = f"{dead}, and {waiting}" if with_waiting else dead
+    return f"The next process finds {found}."
+
+
+def _tasks(kind: str, tasks: Sequence[tuple[str, object]]) -> str:
+    if not tasks:
+        return f"no {kind} task"
+    return f"the {kind} task{'s' * (len(tasks) > 1)} {' and '.join(key for key, _ in tasks)}"
 
 
 def judgement(game: Game) -> Iterator[str]:
-    """What the last move has shown."""
+    """Yield what the last move has shown."""
     if game.seen is not None:
-        yield from wrapped(f"a new process sees {seen_text(game.seen)}", rest="  ")
-    text, kind = (f"BROKEN {game.broken}", "bad") if game.broken else _WELL
-    yield from (colour(line, kind) for line in wrapped(text, rest="  "))
+        yield from wrapped(seen_text(game.seen))
+    for line in wrapped(_verdict(game.broken)):
+        yield colour(line, "bad" if game.broken else "good")
 
 
-_WELL = ("every guarantee holds", "good")
-
-
-def text_of(path: str, content: Content | None) -> str:
-    """The content of a file in a few words."""
-    if content is None:
-        return "no such name"
-    if not isinstance(content, bytes):
-        return "not a file"
-    return in_words(of_file(path, content))
-
-
-def _ways(path: str, cached: Content | None, states: Sequence[CrashState]) -> str:
-    """What a crash may leave of one file; `the same` where it is durable."""
-    found = list(dict.fromkeys(state.get(path) for state in states))
-    if found == [cached]:
-        return "the same"
-    alike: dict[object, Content | None] = {}
-    for content in found:
-        pieces = of_file(path, content) if isinstance(content, bytes) else None
-        alike.setdefault(pieces, content)
-    texts = [text_of(path, content) for content in alike.values()]
-    shown = " | ".join(texts[:_WAYS_MAX])
-    return shown if len(texts) <= _WAYS_MAX else f"{shown} | {len(texts) - _WAYS_MAX} more"
-
-
-def _images(count: int) -> str:
-    return "1 crash state" if count == 1 else f"{count} crash states"
-
-
-def _files(state: CrashState) -> list[tuple[str, Content]]:
-    pairs = zip(state.paths, state.contents, strict=True)
-    return [(path, content) for path, content in pairs if isinstance(content, bytes)]
-
-
-def _short(path: str) -> str:
-    return path.rpartition("/")[2]
+def _verdict(broken: str) -> str:
+    if broken:
+        return f"A guarantee is BROKEN, because {finding_in_words(broken)}."
+    return "Every guarantee holds."
