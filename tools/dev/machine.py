@@ -54,7 +54,9 @@ def run(args: argparse.Namespace) -> int:
         try:
             share = harness.run_examples(machine, model.name, args.examples)
             report |= {"taken": share.taken, "edges": share.edges, "actions": share.actions}
-        except Exception as error:  # Hypothesis has added the shrunk steps to it as notes.
+        except AssertionError as error:  # Hypothesis has added the shrunk steps to it as notes.
+            report["failure"] = "".join(traceback.format_exception_only(error))
+        except Exception as error:  # The code has raised this, so the traceback says where.
             report["failure"] = "".join(traceback.format_exception(error))
     if args.json:
         print_json(report)

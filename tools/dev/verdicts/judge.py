@@ -115,7 +115,12 @@ def _guarantees(protocol: Protocol, result: Report | None) -> Finding:
     if result is None:
         return _model(MODEL, result)
     violated = result["verdict"].removeprefix("violates ")
-    if violated not in protocol.guarantees and any(violated in it.guarantees for it in PROTOCOLS):
+    resting = [it for it in PROTOCOLS if violated in it.guarantees]
+    if protocol in resting:
+        others = f" and on {counted(len(resting) - 1, 'other')}" if len(resting) > 1 else ""
+        sentence = f"`{MODEL}` violates `{violated}`, which rests on this protocol{others}."
+        return Finding(Status.FAILED, sentence)
+    if resting:
         return Finding(
             Status.NOT_CHECKED, f"TLC stopped early in `{MODEL}`, because `{violated}` is violated."
         )
@@ -242,6 +247,8 @@ def _condensed(findings: Sequence[Finding], noun: str, predicate: str) -> Verdic
     passed = len(findings) - len(kept)
     if passed:
         kept.append(Finding(Status.PASSED, f"{counted(passed, f'other {noun}')} {predicate}."))
+    if not findings:
+        kept.append(Finding(Status.NOT_CHECKED, f"The report has no other {noun}."))
     return Verdict(kept, counted(passed, noun))
 
 
