@@ -12,7 +12,6 @@ from engine.faults import FaultyFs
 from lychgate import DeliveryQueue
 from lychgate_tools.check import manifest
 from lychgate_tools.check.spec_dir import Spec
-from lychgate_tools.page.calls import engine_steps
 from lychgate_tools.simulator.plan import RunPlan
 from lychgate_tools.simulator.run import SimulatedRun
 from lychgate_tools.simulator.steps import NAMINGS, Step
@@ -20,6 +19,7 @@ from lychgate_tools.simulator.target import SimulatedEngine
 from lychgate_tools.simulator.workload import parse_workload
 from lychgate_tools.tlc import toolchain
 
+ENGINE_STEPS = {naming.action: naming.call for naming in NAMINGS}
 ROOT = Path(__file__).resolve().parents[2]
 
 
@@ -28,7 +28,7 @@ def test_engine_spec_and_docs_agree() -> None:
     spec = Spec(ROOT / "spec")
     known = manifest.load(spec)
     problems = differences(
-        engine_steps(),
+        ENGINE_STEPS,
         spec_actions(toolchain.find(), spec, known),
         read_labels(ROOT / "docs" / "steps.md"),
         known.unmodelled,
@@ -43,7 +43,7 @@ def test_the_simulator_calls_a_step_as_the_comment_on_its_line_does() -> None:
     while run.enabled():
         run.take(0)
     steps = [step for _, _, step in run.trace if isinstance(step, Step)]
-    assert {step.action for step in steps} <= set(engine_steps())
+    assert {step.action for step in steps} <= set(ENGINE_STEPS)
     compared = set()
     for step in steps:
         if step.place is not None and step.call.name != "is_named":
@@ -92,7 +92,7 @@ def test_every_difference_is_named(
 
 
 def test_a_name_stands_for_one_call() -> None:
-    assert len({(it.action, it.call) for it in NAMINGS}) == len(engine_steps()) >= 40
+    assert len({(it.action, it.call) for it in NAMINGS}) == len(ENGINE_STEPS) >= 40
 
 
 def test_every_call_of_the_delivery_queue_has_its_name(tmp_path: Path) -> None:

@@ -181,7 +181,7 @@ class _Recording(Playback):
     def _step(self, actor: str, action: str, what: object) -> Step:
         if isinstance(what, SystemStep):
             code = (self._code.at(*what.place),) if what.place else ()
-            return Step(actor, action, f"{actor} {does(what)}.", (), code)
+            return Step(actor, action, f"{actor} {_does(what)}.", (), code)
         call, _, ending = action.rpartition(" ")
         if ending in ("returns", "fails", "ends"):
             kind, _, key = call.partition(":")
@@ -240,7 +240,7 @@ def _by_name(state: CrashState) -> dict[str, bytes]:
     return {basename(path): content for path, content in state.files().items()}
 
 
-def does(step: SystemStep) -> str:
+def _does(step: SystemStep) -> str:
     """Say what a system call does, as the rest of a sentence that begins with its worker."""
     call = step.call
     text = _ACTIONS.get(step.action) or _CALLS[call.name]
@@ -270,7 +270,7 @@ def _with_differences(steps: list[Step], calls: list[_Call], code: EngineCode) -
         # A gap may have a dozen steps. The reader first sees those that would change something.
         important = [it for it in lacking if it.call.name not in _LOOKS] or lacking
         for missing in lacking:
-            sentence = f"In the correct run, {step.actor} {does(missing)} here."
+            sentence = f"In the correct run, {step.actor} {_does(missing)} here."
             gap = Step(step.actor, missing.action, sentence, files, code.changes())
             is_opening = not step.matters or (index and not steps[index - 1].matters)
             is_shown = missing in important and not is_opening
