@@ -103,7 +103,7 @@ def test_each_cell_counts_only_what_belongs_to_its_protocol() -> None:
     ("model", "verdict", "column"),
     [
         (MODEL, "violates OneAtATime", "F~~~~+"),
-        (MODEL, "violates NoLoss", "~FFFF+"),
+        (MODEL, "violates NoLoss", "FFFFF+"),
         (MODEL, "violates RemovalStays", "~~~F~+"),
         (MODEL, "violates Deadlock", "FFFFF+"),
         (MODEL, "ok", "FFFFF+"),  # The number of states differs from the manifest.
@@ -111,7 +111,7 @@ def test_each_cell_counts_only_what_belongs_to_its_protocol() -> None:
         ("DeadTasks", "violates EarlierIntact", "+FFF++"),
         ("DeadLetterNoRepair", "ok", "+F++++"),
         ("DeadLetterNoFsync", "violates OneAtATime", "++F+++"),
-        ("DeadLetterNoLock", "error memory", "~+++++"),
+        ("DeadLetterNoLockLoss", "error memory", "~+++++"),
         ("Queue", "violates NothingIsLost", "+++++F"),
     ],
 )
@@ -213,11 +213,12 @@ def test_the_page_shows_the_evidence_of_failures_as_text(tmp_path: Path) -> None
 def test_a_protocol_links_to_its_chapter(protocol: Protocol, tmp_path: Path) -> None:
     link = re.search(rf'<a href="([^"]+)">{protocol.name}</a>', rendered(passing(), tmp_path))
     assert link and (tmp_path / unquote(link[1])).resolve() == page.CHAPTERS / protocol.chapter
+    assert (page.CHAPTERS / protocol.chapter).is_file()
 
 
 def test_a_specification_with_other_variables_still_gets_its_page(tmp_path: Path) -> None:
     trace = [{"action": "Initial predicate", "values": {"renamed": "1"}}]
-    assert "no picture" in rendered(with_model("DeadLetterNoLock", trace=trace), tmp_path)
+    assert "no picture" in rendered(with_model("DeadLetterNoLockLoss", trace=trace), tmp_path)
 
 
 @pytest.mark.slow
