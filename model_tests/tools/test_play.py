@@ -1,4 +1,4 @@
-"""`lychgate play`: a person drives the simulated store, and is told what breaks (D10, D12, D17)."""
+"""Test `lychgate play`, in which a person crashes the simulated store and learns what breaks."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def run_on(game: Game) -> None:
 
 
 def all_left(game: Game) -> Iterator[str]:
-    """What is wrong with each thing that a crash may leave, before each step of a whole run."""
+    """Yield what is wrong with each outcome of a power cut, before each step of a whole run."""
     while True:
         yield from (it.broken for it in game.outcomes())
         if not game.choices():
@@ -36,13 +36,13 @@ def all_left(game: Game) -> Iterator[str]:
         game.play(0)
 
 
-def test_no_crash_of_the_engine_breaks_a_promise() -> None:
-    """D17: before each step of an add, whatever survives."""
+def test_no_crash_of_the_engine_breaks_a_guarantee() -> None:
+    """Every outcome of a power cut is correct, before each step of an add (D17)."""
     assert set(all_left(game_of(ADD))) == {""}
 
 
-def test_a_planted_fault_is_seen_at_once_when_the_wrong_thing_survives() -> None:
-    """D10, D17: an add that is acknowledged before its fsync."""
+def test_a_deliberate_bug_is_seen_at_once_when_the_wrong_thing_survives() -> None:
+    """The mutant acknowledges an add without an fsync, so a power cut may lose it (D10, D17)."""
     game = game_of(ADD, "no-fsync-data")
     run_on(game)
     left = game.outcomes()
@@ -59,7 +59,7 @@ def test_a_planted_fault_is_seen_at_once_when_the_wrong_thing_survives() -> None
 
 
 def test_after_a_crash_the_game_goes_on_with_what_survived() -> None:
-    """D17: and the next crash is judged by everything that was acknowledged before."""
+    """The next power cut must keep everything that was acknowledged before the first (D17)."""
     game = game_of(ADD)
     run_on(game)
     game.play(game.outcomes()[0].state.digest())
@@ -69,7 +69,7 @@ def test_after_a_crash_the_game_goes_on_with_what_survived() -> None:
 
 
 def test_the_end_of_all_processes_loses_nothing() -> None:
-    """D17: it ends the game."""
+    """The page cache outlives the processes, so the record is there (D17). The game is over."""
     game = game_of(ADD)
     run_on(game)
     game.play(END)
@@ -78,7 +78,7 @@ def test_the_end_of_all_processes_loses_nothing() -> None:
 
 
 def test_a_killed_worker_leaves_the_others_at_work() -> None:
-    """D18: a kill is a choice beside the steps, and there is one of it."""
+    """A kill is offered beside the steps, but only once, because the default limit is one."""
     game = game_of("new;0;add:a/list")
     for _ in range(3):
         game.play(0)
@@ -91,7 +91,6 @@ def test_a_killed_worker_leaves_the_others_at_work() -> None:
 
 
 def test_taking_back_gives_the_same_state_again() -> None:
-    """A game is its moves."""
     game = game_of("two;0;add:a/remove:p")
     for _ in range(20):
         game.play(0)
@@ -175,7 +174,7 @@ def test_a_person_at_a_terminal_gets_a_prompt_and_may_mistype() -> None:
 def test_a_game_from_a_pipe(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Moves are read line by line; a broken promise is said in words and by the exit code."""
+    """Each line is a move. Both the text and the exit code report a broken guarantee."""
     moves = "?\n\nt\nr\nc\nb\nc\n2\n"
     monkeypatch.setattr("sys.stdin", io.StringIO(moves))
     assert main(["play", ADD, "--mutant", "no-fsync-data", "--hints"]) == 1
@@ -198,7 +197,7 @@ def test_a_game_can_be_replayed_as_a_plan(capsys: pytest.CaptureFixture[str]) ->
 def test_it_fits_a_narrow_terminal(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """40 columns, whatever is shown."""
+    """No line of the moves, the files or the outcomes is longer than 40 columns."""
     monkeypatch.setenv("COLUMNS", "40")
     assert main(["play", "two;0;add:a/remove:p", "--moves", "? n n n r c 1 q"]) == 0
     assert main(["play", "--puzzle", "4", "--moves", "n n n n n c 1 q"]) == 0
@@ -220,7 +219,9 @@ def test_it_fits_a_narrow_terminal(
         ([ADD, "--moves", "c 99"], "choose 1 to"),
     ],
 )
-def test_mistakes_are_told(words: list[str], text: str, capsys: pytest.CaptureFixture[str]) -> None:
-    """One line that names the remedy, exit code 4."""
+def test_a_mistake_is_explained(
+    words: list[str], text: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """A wrong command line or move ends with exit code 4, and with a line that explains it."""
     assert main(["play", *words]) == 4
     assert text in capsys.readouterr().err

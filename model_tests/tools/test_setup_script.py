@@ -34,7 +34,7 @@ TOOLS = (
 
 @pytest.fixture
 def place(tmp_path: Path) -> Path:
-    """A checkout with a space in its path and a machine with the plainest tools only."""
+    """Imitate a checkout with a space in its path, on a machine with only the basic tools."""
     checkout = tmp_path / "check out"
     (checkout / ".ci").mkdir(parents=True)
     shutil.copy(ROOT / ".ci" / "setup", checkout / ".ci" / "setup")
@@ -121,7 +121,7 @@ def test_a_moved_environment_is_made_again_and_keeps_foreign_files(place: Path) 
 
 
 FOREIGN = ["thesis.txt", ".hidden", "bin/python", "pyvenv.cfg", "stamp-run", "lib/a.py", "."]
-"""A file below the place of the environment. The last one is that place itself."""
+"""Each is a file below the environment's path. The last one is that path itself."""
 
 
 def _files(root: Path) -> dict[Path, bytes]:
