@@ -1,8 +1,8 @@
 """One option has one name, one meaning and one set of values in all commands.
 
 The options come from the real parsers. No program can tell whether two options mean the same, so
-docs/commands.md gives the meaning of each name that several commands share. A person who gives a name
-to a second command must add the command there, and so reads what the name already means.
+docs/commands.md gives the meaning of each name that several commands share. If you give a name
+to a second command, you must add the command there, and so you read what the name already means.
 """
 
 from __future__ import annotations

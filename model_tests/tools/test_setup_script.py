@@ -1,6 +1,6 @@
-"""`.ci/setup`, which `./run` and `./test` share: every obstacle is one line and exit code 3.
+"""Test `.ci/setup`, which must report every obstacle in one line and with exit code 3.
 
-Python is played by scripts, so that nothing is installed and no network is asked.
+Shell scripts stand in for Python, so that the tests install nothing and need no network.
 """
 
 from __future__ import annotations
