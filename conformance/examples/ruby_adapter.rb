@@ -195,7 +195,7 @@ def now
 end
 
 OUT = $stdout.dup
-$stdout.reopen($stderr) # whatever is printed is no reply
+$stdout.reopen($stderr) # whatever is printed is not a reply
 OUT.sync = true
 $stdin.each_line do |line|
   message = parse(line)

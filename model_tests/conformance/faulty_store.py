@@ -29,10 +29,10 @@ class Spool:
         return self.home / f"{key.encode().hex()}.job"
 
     def save(self, file: Path, text: str) -> None:
-        staging = self.home / f"{os.urandom(8).hex()}.new"
-        staging.write_text(text)
-        fsync(staging)
-        staging.rename(file)
+        temporary = self.home / f"{os.urandom(8).hex()}.new"
+        temporary.write_text(text)
+        fsync(temporary)
+        temporary.rename(file)
         fsync(self.home)
 
     def put(self, key: str, text: str) -> None:

@@ -204,7 +204,7 @@ BUGS = {
         "plain",
         "not alone|never ends",
     ),
-    "a crash is no attempt": Bug(
+    "a crash does not count as an attempt": Bug(
         outcomes, "after_crash", "job.attempts + 1", "job.attempts", "killer", "plain", MISCOUNTED
     ),
     "a failed run keeps the crashes": Bug(

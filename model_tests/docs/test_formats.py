@@ -86,11 +86,11 @@ def test_dead_lines(text: str) -> None:
 
 def test_names() -> None:
     """Every example is a name that the engine would give (D6, D7)."""
-    wal, data, staging, lock = examples("names")
+    wal, data, temporary, lock = examples("names")
     assert is_wal_name("deferred-", wal)
     assert wal == wal_name("deferred-", "20260101", 4242, bytes.fromhex("0123456789abcdef"))
     assert (data, lock) == (dead_data_name("deferred-"), dead_lock_name("deferred-"))
-    assert staging == temporary_name(data) and VERSION == "0"
+    assert temporary == temporary_name(data) and VERSION == "0"
 
 
 def test_flags() -> None:

@@ -103,7 +103,7 @@ class PathHistory:
         return self.versions[-1].image is None and (is_made or self.versions[0].image is None)
 
     def file_after(self, cut: Cut) -> Image | None:
-        """Return the file that a crash leaves at the path. A directory there is no file."""
+        """Return the file that a crash leaves at the path. A directory does not count."""
         return _file(self._replay, self._replay.look_up(self.path, cut))
 
     def current(self, at: int) -> int:

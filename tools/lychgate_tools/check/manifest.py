@@ -9,7 +9,7 @@
     class = "quick"                # quick, or full if it has more than 60,000 states
     main = true                    # `lychgate check --main` runs it; default false
     liveness = true                # a temporal property is checked; default false
-    deadlock = false               # a deadlock is no error; default true
+    deadlock = false               # a deadlock is not an error; default true
     coverage = false               # its steps do not show that an action is taken; default true
     distinct = 162                 # measured: the number of distinct states
     depth = 19                     # measured: the depth of the state graph
