@@ -1,4 +1,4 @@
-"""The HTML report in a real browser: it filters, links, fits a phone, and says no error."""
+"""In a real browser, the HTML report filters its cases, fits a phone, and logs no error."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ NAMES = f"{SHOWN}.map(it => it.id).join(' ')"
 
 @pytest.fixture(scope="module")
 def page(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Two cases that pass, two that fail, one that is not supported."""
+    """Return a report with two passed cases, two failed ones, and one that is not supported."""
     spec = "lychgate_conformance.mutants:newest-first"
     report = run(load_target(spec), Options(case_ids=IDS))
     path = tmp_path_factory.mktemp("page") / "report.html"

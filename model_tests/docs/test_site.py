@@ -1,4 +1,6 @@
-"""`./dev site`: complete, linked, searchable, and nothing of it comes from elsewhere."""
+"""The site of `./dev site` is complete, linked and searchable, and loads nothing from
+the network.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +30,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def test_every_page_is_there_and_in_the_navigation(site: Path) -> None:
-    """One page for each of docs/, the README as the first; no link is broken."""
+    """The site has a page for each page of docs/, and none of its links is broken."""
     index = (site / "index.html").read_text(encoding="utf-8")
     for page in (ROOT / "docs").glob("*.md"):
         if page.name in LEFT_OUT:
@@ -40,7 +42,7 @@ def test_every_page_is_there_and_in_the_navigation(site: Path) -> None:
 
 
 def test_what_the_links_show_is_in_the_site(site: Path) -> None:
-    """Files of the checkout that a page links to are there as text, line by line."""
+    """The site includes each source file to which a page links, with an anchor for each line."""
     shown = (site / "source" / "spec/dead-letters/Lock.tla.html").read_text(encoding="utf-8")
     assert '<span id="L1">-------' in shown and 'href="../../../site.css"' in shown
 
@@ -53,8 +55,8 @@ def test_the_pages_say_nothing_that_html_takes_for_a_tag(site: Path) -> None:
 
 
 @pytest.mark.slow
-def test_making_it_again(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """An older site is replaced, what it had more is gone, and foreign files are left alone."""
+def test_the_site_can_be_built_again(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """A new build replaces the files of the old one, and never deletes a file of the user."""
     place = tmp_path / "made"
     assert dev(["site", str(place), "--json"]) == ExitCode.OK
     assert json.loads(capsys.readouterr().out)["broken"] == []
@@ -70,7 +72,7 @@ def test_making_it_again(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> 
 
 
 def test_broken_links_are_found(tmp_path: Path) -> None:
-    """A file, a place, and a resource from afar."""
+    """The check finds a missing file, a missing anchor, and an image from the network."""
     (tmp_path / "a.html").write_text(
         '<p id="x"><a href="#x"></a><a href="#y"></a><a href="b.html"></a><a href="a.html#z"></a>'
         '<a href="https://example.org/"></a><img src="https://example.org/i.png">',
@@ -105,7 +107,7 @@ def key(browser: Browser, name: str, text: str = "") -> None:
 
 
 def test_search_by_keyboard(site: Path, browser: Browser) -> None:
-    """`/` begins, words narrow down, arrows choose, Enter goes there, Escape ends it."""
+    """The key `/` opens the search, typing filters it, and the arrow keys select a result."""
     browser.resize(1200, 900)
     browser.open(site / "index.html")
     key(browser, "/", "/")
@@ -136,7 +138,9 @@ def test_search_by_keyboard(site: Path, browser: Browser) -> None:
 
 
 def test_a_guarantee_opens_the_program_that_breaks_it(site: Path, browser: Browser) -> None:
-    """D12: the states that were seen; and the table can be narrowed down."""
+    """A cell of the table shows the measured crash states, and the reader can filter the rows
+    (D12).
+    """
     browser.resize(1200, 900)
     browser.open(site / "guarantees.html")
     browser.js("document.querySelector('[popovertarget=replace-no-fsync-xfs]').click()")
@@ -154,7 +158,7 @@ def test_a_guarantee_opens_the_program_that_breaks_it(site: Path, browser: Brows
 @pytest.mark.parametrize("width", [320, 390, 800, 1280])
 @pytest.mark.parametrize("scheme", ["light", "dark"])
 def test_it_fits_every_screen(width: int, scheme: str, site: Path, browser: Browser) -> None:
-    """No page is wider than a phone, in either scheme; a dark one is dark."""
+    """No page is wider than the screen, and the dark colour scheme has a dark background."""
     browser.resize(width, 800)
     features = [{"name": "prefers-color-scheme", "value": scheme}]
     browser.call("Emulation.setEmulatedMedia", features=features)

@@ -19,14 +19,14 @@ ROOTS = ("reference", "conformance", "tools")
 OUTSIDE = {"os", "time", "random", "socket", "subprocess", "tempfile", "shutil", "fcntl", "secrets"}
 """The engine may reach the system only through its ports, so it must not import these modules."""
 OUTSIDE_ALLOWED = {
-    "disk/os_fs.py": "the port on the real system",
-    "aio/threads.py": "hears of forks, and lets its threads run",
-    "clock.py": "the queue's clock and chance, behind an interface of their own",
-    "threads.py": "the port to threads, which also lets one sleep",
+    "disk/os_fs.py": "implements the port for files",
+    "aio/threads.py": "registers a fork hook, and lets its threads run",
+    "clock.py": "is the port for the time and for random numbers",
+    "threads.py": "is the port for threads and for sleeping",
     "queue/fork.py": "ends a forked child that leaves its task",
-    "queue/signals.py": "hears of forks, so that a child gets the handlers of the program",
-    "sql/sqlite_files.py": "names of files, beside what SQLite itself does with them",
-    "sql/fork.py": "hears of forks",
+    "queue/signals.py": "registers a fork hook that restores the signal handlers",
+    "sql/sqlite_files.py": "makes the names of the database files durable",
+    "sql/fork.py": "registers a fork hook",
     "sql/mariadb.py": "closes a socket that its driver forgets",
     "sql/postgres.py": "ends a wait that its driver does not limit",
 }
