@@ -1,4 +1,4 @@
-"""The page "Can you save a file?": its data by the crash model, and its use in a browser (D12)."""
+"""The page "Can you save a file?" agrees with the crash model, and works in a browser (D12)."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ POSIX, EXT4, XFS, BTRFS = range(4)
         ("wfr", POSIX, OLD_BIT | NEW_BIT),
         ("wfrd", POSIX, NEW_BIT),
         ("wr", POSIX, OLD_BIT | NEW_BIT | EMPTY_BIT | DAMAGED_BIT),
-        ("wr", EXT4, OLD_BIT | NEW_BIT | DAMAGED_BIT),  # as measured: NULs in the new file
+        ("wr", EXT4, OLD_BIT | NEW_BIT | DAMAGED_BIT),  # We have measured NULs in the new file.
         ("wr", XFS, OLD_BIT | NEW_BIT | EMPTY_BIT),
         ("wr", BTRFS, OLD_BIT | NEW_BIT),
         ("rd", EXT4, EMPTY_BIT),
@@ -33,17 +33,19 @@ def test_what_is_left(calls: str, system: int, bits: int) -> None:
 
 @pytest.fixture
 def browser(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
-    found = Browser(tmp_path_factory.mktemp("browser"))  # a longer path is too long for its socket
+    # A longer path would be too long for the browser's socket.
+    found = Browser(tmp_path_factory.mktemp("browser"))
     yield found
     found.end()
 
 
 def test_by_keyboard_and_by_address(browser: Browser, tmp_path: Path) -> None:
-    """Each press keeps its place in the page, and the address holds the whole state."""
+    """A key press does not move the focus, and the URL contains the whole state."""
     tile = "document.querySelectorAll('#tiles .good, #tiles .bad').length"
     (tmp_path / "page.html").write_text(page(), encoding="utf-8")
     browser.open(tmp_path / "page.html")
-    assert browser.js(tile) == 2  # new or old: the fsync of the directory is left out at first
+    # The file may be new or old, because the page starts without the directory fsync.
+    assert browser.js(tile) == 2
     browser.js("document.querySelector('[data-call=d] .small').click()")
     assert browser.js("document.activeElement.textContent") == "✓"
     assert browser.js(tile) == 1

@@ -75,15 +75,15 @@ def steps(behaviour: Behaviour, module: str, violated: str = "") -> tuple[Step, 
     """Return a step for each state, and between them the steps that a broken design lacks.
 
     `module` is the text of DeadLetter.tla. `violated` names the property that TLC has reported.
-    Everything before the last calm state that precedes a difference only sets the scene. Those
+    Everything before the last quiescent state that precedes a difference only sets the scene. Those
     steps do not matter, and what they lack has done no harm.
     """
     correct = _CorrectDesign(module)
     found = [Step("", "Init", "The store is empty.", files(behaviour.states[0]))]
-    last_calm = start = 1
+    last_quiescent = start = 1
     for action, (before, after) in zip(behaviour.actions, pairwise(behaviour.states), strict=True):
-        if _is_calm(before):
-            last_calm = len(found)
+        if _is_quiescent(before):
+            last_quiescent = len(found)
         caller = _caller(before, after)
         taken = _step(action, caller, before, after)
         found.append(replace(taken, excerpts=_definitions(module, [action])))
@@ -91,7 +91,7 @@ def steps(behaviour: Behaviour, module: str, violated: str = "") -> tuple[Step, 
             gap = _missing(missing, taken, _task(caller, before, after))
             found.append(replace(gap, excerpts=_definitions(module, missing)))
         if found[-1].difference is not Difference.SAME:
-            start = last_calm
+            start = last_quiescent
     if violated:
         sentence = VIOLATIONS.get(violated, "This state is the end of the counterexample.")
         found[-1] = replace(found[-1], violation=f"`{violated}` is violated. {sentence}")
@@ -118,7 +118,7 @@ def _without_lock(step: Step) -> Step:
     return replace(step, files=tuple(replace(it, matters=it.name != LOCK) for it in step.files))
 
 
-def _is_calm(state: State) -> bool:
+def _is_quiescent(state: State) -> bool:
     """Return True if nobody works on the file, and no earlier fault or bug has left a trace."""
     is_durable = state["disk"] | state["old"] == {state["live"]} and not state["spoiled"]
     is_quiet = not state["flock"] and not any(map(_is_inside, state["todo"].values()))
