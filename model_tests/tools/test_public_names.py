@@ -20,7 +20,7 @@ from lychgate.records import describe_error, public_name
 from lychgate_tools.cli import main
 
 OLD = "lychgate._queue_errors.Unloadable"
-"""What release 0.1.0 stored."""
+"""This name of an error class contains a module that may move."""
 
 
 @pytest.mark.parametrize("package", [lychgate, aio], ids=["lychgate", "lychgate.aio"])
@@ -36,7 +36,7 @@ def test_public_classes_say_where_to_import_them(package: object) -> None:
 
 
 def test_old_spellings_are_found(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Records of an older release and of this one have one error class, in every store."""
+    """In every store, a name with an inner module is the same error class as the public name."""
     url = f"sqlite:///{tmp_path}/tasks.db"
     main(["sql", "apply", url])
     for store in (Disk(tmp_path / "store"), Sql(url)):
@@ -52,7 +52,7 @@ def test_old_spellings_are_found(tmp_path: Path, capsys: pytest.CaptureFixture[s
 
 
 def _rewrite(directory: Path, url: str) -> None:
-    """What 0.1.0 wrote, in place of `shop.Unloadable`."""
+    """Store the name with the inner module in place of `shop.Unloadable`."""
     (path,) = directory.glob("*dead_tasks-0")
     lines = path.read_bytes().splitlines()
     bodies = [line[9:].replace(b"shop.Unloadable", OLD.encode()) for line in lines]
