@@ -171,7 +171,7 @@ def test_it_fits_every_screen(width: int, scheme: str, site: Path, browser: Brow
     assert browser.errors == []
 
 
-@pytest.mark.parametrize("word", ["hypothesis", "counterexample", "tail repair", "handoff"])
+@pytest.mark.parametrize("word", ["hypothesis", "counterexample", "FsyncDir", "_repair_tail"])
 def test_the_search_finds_the_chapters(word: str, site: Path, browser: Browser) -> None:
     browser.open(site / "index.html", f"?{word.replace(' ', '-')}")
     browser.js("document.querySelector('[name=q]').focus()")

@@ -67,7 +67,8 @@ def consequences(switch: Switch) -> Consequences:
     if model["violated"]:
         tlc = (
             f"TLC finds that the model `{switch.model}` violates `{model['violated']}`. "
-            f"Its counterexample has {len(model['states'])} states."
+            f"Its counterexample has {len(model['states'])} states. TLC looks for a short one, so "
+            "its workers and failures may differ from those of this chapter's story."
         )
     else:
         tlc = (

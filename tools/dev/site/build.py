@@ -167,8 +167,10 @@ def _chapter(source: str, chapter: Chapter, shown: _Linked) -> Page:
     body = page.body
     for place, stepper in steppers.items():
         body = body.replace(place, stepper)
-    page.sections[0].text.extend(f"{step.name}: {step.sentence}" for step in chapter.steps)
-    return replace(page, body=f"<style>{html.STYLE}</style>{body}<script>{draw.SCRIPT}</script>")
+    body = f"<style>{html.STYLE}</style>{body}<script>{draw.SCRIPT}</script>"
+    *prose, _exercise = page.sections  # The search must not give the solution away.
+    steps = [Section("", step.name, 3, [step.sentence, *step.code]) for step in chapter.steps]
+    return replace(page, body=body, sections=[*prose, *steps])
 
 
 def _page(source: str, text: str, shown: _Linked) -> Page:

@@ -56,7 +56,7 @@ _DEATHS = ("KillInWrite", "Kill", "PowerCut")
 
 VIOLATIONS = {
     "OneAtATime": "Two workers now work on the file at the same time.",
-    "NoLoss": "A task has left the WAL, although a power cut may leave no record of it.",
+    "NoLoss": "Task {lost} has left the WAL, but a power cut may leave a file without its record.",
     "RemovalStays": "The removal is about to return, although its record may still be there.",
     "TasksStayPut": "A worker has taken the task of another worker that is still alive.",
     "LockIsTaken": "The lock stays taken for ever, so the next caller never gets it.",
@@ -89,11 +89,13 @@ def steps(behaviour: Behaviour, module: str, violated: str = "") -> tuple[Step, 
         found.append(replace(taken, excerpts=_definitions(module, [action])))
         if missing := correct.follow(action, caller, before, after):
             gap = _missing(missing, taken, _task(caller, before, after))
-            found.append(replace(gap, excerpts=_definitions(module, missing)))
+            matters = not _would_do_nothing(missing, after)
+            found.append(replace(gap, excerpts=_definitions(module, missing), matters=matters))
         if found[-1].difference is not Difference.SAME:
             start = last_quiescent
     if violated:
         sentence = VIOLATIONS.get(violated, "This state is the end of the counterexample.")
+        sentence = sentence.format(lost=" and ".join(sorted(_at_risk(behaviour.states[-1]))))
         found[-1] = replace(found[-1], violation=f"`{violated}` is violated. {sentence}")
     found[:start] = [replace(step, matters=False) for step in found[:start]]
     is_about_lock = violated in ("OneAtATime", "LockIsTaken")
@@ -116,6 +118,14 @@ def _definitions(module: str, actions: Sequence[str]) -> tuple[Excerpt, ...]:
 
 def _without_lock(step: Step) -> Step:
     return replace(step, files=tuple(replace(it, matters=it.name != LOCK) for it in step.files))
+
+
+def _would_do_nothing(missing: Sequence[str], state: State) -> bool:
+    """Return True for a gap that is harmless here, such as a Repair without a torn tail."""
+    idle = (
+        {"ReadFlag", "ClearFlag"} if state["live"]["torn"] else {"ReadFlag", "ClearFlag", "Repair"}
+    )
+    return idle.issuperset(missing)
 
 
 def _is_quiescent(state: State) -> bool:
@@ -256,10 +266,16 @@ def _content(file: Mapping[str, Any]) -> Content:
 
 def _is_bad(file: Mapping[str, Any], state: State) -> bool:
     """Return True if NoLoss or RemovalStays forbids that a power cut leaves this file."""
-    released = {task for task, place in state["wal"].items() if place == "released"}
     returning = [caller for caller, todo in state["todo"].items() if todo == ("Unlock",)]
     removed = {task for caller in returning for task in state["job"][caller]["drop"]}
-    return bool(released - state["deleted"] - file["recs"] or removed & file["recs"])
+    return bool(_at_risk(state) - file["recs"] or removed & file["recs"])
+
+
+def _at_risk(state: State) -> set[str]:
+    """Return the tasks that have left the WAL, and whose records a power cut may lose."""
+    released = {task for task, place in state["wal"].items() if place == "released"}
+    survivors = state["disk"] | state["old"]
+    return {task for file in survivors for task in released - state["deleted"] - file["recs"]}
 
 
 def _copy(state: State) -> Iterator[File]:

@@ -94,11 +94,11 @@ def trace_of(lesson: Lesson) -> Trace:
 def _mistake(lesson: Lesson) -> str:
     """Say how the program differs from the corrected one."""
     parts = []
-    for verb, difference in (("makes", Difference.EXTRA), ("lacks", Difference.MISSING)):
+    for verb, difference in (("wrongly makes", Difference.EXTRA), ("lacks", Difference.MISSING)):
         calls = [f"`{in_words(it.text)}`" for it in lesson.calls if it.difference is difference]
         if calls:
             parts.append(f"{verb} the call{'s' * (len(calls) > 1)} {', '.join(calls)}")
-    return f"The program {', and '.join(parts)}."
+    return f"The program {'. It '.join(parts)}."
 
 
 def _recovered(state: CrashState, recovery: list[Call]) -> CrashState:
