@@ -72,6 +72,17 @@ def test_a_call_within_which_its_thread_was_killed() -> None:
     assert found[1] == Gone(7, "killed by SIGKILL", 1_700_000_000_000_005_000, 2)
 
 
+@pytest.mark.parametrize("text", ["???( <unfinished ...>", "???() = ?", "<... ??? resumed>) = ?"])
+def test_a_call_whose_thread_was_killed_on_entering_it_was_never_made(text: str) -> None:
+    found = list(parse([f"7  {T0} {text}", f"7  {T1} +++ exited with 0 +++"]))
+    assert [type(it) for it in found] == [Gone]
+
+
+def test_a_call_without_a_name_that_has_returned_is_an_error() -> None:
+    with pytest.raises(TraceError):
+        list(parse([f"7  {T0} ???( <unfinished ...>", f"7  {T1} <... ??? resumed>) = 1"]))
+
+
 def test_a_call_that_never_returns() -> None:
     call = one(f"7  {T0} exit_group(0) = ?")
     assert call.result is None and not call.worked

@@ -121,6 +121,9 @@ Event = Syscall | Gone
 _LINE = re.compile(r"(?:\[pid +)?(\d+)\]? +(\d+)\.(\d{9}) (.*)", re.DOTALL)
 _BEGIN = re.compile(r"(\w+)\((.*)", re.DOTALL)
 _RESUMED = re.compile(r"<\.\.\. (\w+) resumed> ?(.*)", re.DOTALL)
+_NEVER_MADE = re.compile(r"(\?\?\?\(|<\.\.\. \?\?\? resumed>)( ?<unfinished \.\.\.>|\) += \?.*)+")
+"""strace cannot name a call if the thread is killed on entering it, by an exit or exec of another
+thread for example. The kernel does not make such a call."""
 _SECONDS = re.compile(r" <(\d+)\.(\d{9})>$")
 _NUMBER = re.compile(r"0x[0-9a-f]+|-?\d+")
 _ERROR = re.compile(r"-1 (E\w+)")
@@ -144,6 +147,8 @@ def parse(lines: Iterable[str]) -> Iterator[Event]:
             yield Gone(pid, rest.strip("+ "), now, number)
         elif rest.startswith("--- "):
             continue  # A signal changes no file.
+        elif _NEVER_MADE.fullmatch(rest):
+            continue
         elif (resumed := _RESUMED.fullmatch(rest)) is not None:
             found = begun.pop(pid, None)
             if found is None or found[0] != resumed[1]:
