@@ -16,6 +16,7 @@ from conformance.browser import Browser
 from lychgate_conformance import frame
 from lychgate_tools.page import draw, sources
 from lychgate_tools.page.disk import files_of
+from lychgate_tools.page.figure import describe, figure
 from lychgate_tools.page.file_contents import NULS, of_cells, of_file
 from lychgate_tools.page.lessons import render
 from lychgate_tools.page.lessons.lesson import LESSONS
@@ -158,7 +159,7 @@ def test_no_text_of_a_trace_becomes_markup() -> None:
 
 
 def test_a_standalone_picture_is_xml_with_its_own_colours_and_a_description() -> None:
-    picture = ElementTree.fromstring(draw.figure(FILES, standalone=True))
+    picture = ElementTree.fromstring(figure(FILES, standalone=True))
     assert picture.get("aria-label") == (
         "log (locked by A) in the cache: a. "
         "A power cut may leave: a; or torn b (breaks a guarantee)."
@@ -195,12 +196,12 @@ def test_a_long_list_of_contents_keeps_the_bad_one_and_says_that_it_is_short() -
     states = [({"f": b"%02d" % number}, number == 19) for number in range(20)]
     (file,) = files_of({"f": b"00"}, states, of_file)
     assert len(file.disk) < 20 and file.disk[-1].is_bad
-    assert draw.describe([file]).endswith("or others.")
+    assert describe([file]).endswith("or others.")
 
 
 def test_all_parts_of_a_write_make_one_picture() -> None:
     states = [({"f": b"abcd"[:length]}, False) for length in range(5)]
-    text = draw.describe(files_of({"f": b"abcd"}, states, of_file))
+    text = describe(files_of({"f": b"abcd"}, states, of_file))
     assert text.endswith("may leave: abcd; or empty; or only a part.")
 
 

@@ -31,7 +31,16 @@ from pathlib import Path
 
 from lychgate_tools.check.spec_dir import checkout
 from lychgate_tools.options import duration
-from lychgate_tools.ui import ExitCode, Progress, UserError, colour, named, print_json, table
+from lychgate_tools.ui import (
+    ExitCode,
+    Progress,
+    UserError,
+    colour,
+    counted,
+    named,
+    print_json,
+    table,
+)
 
 EXAMPLE = "./dev contracts lychgate.queue.policy.backoff"
 PACKAGES = ("lychgate", "lychgate_conformance", "lychgate_tools")
@@ -108,8 +117,8 @@ def run(args: argparse.Namespace) -> int:
         if finding.bad:
             print(colour(f"{finding.target.name}: {finding.detail}", "bad"))
     confirmed = sum(not finding.bad for finding in findings)
-    functions = "function" if len(findings) == 1 else "functions"
-    print(f"CrossHair has confirmed the contracts of {confirmed} of {len(findings)} {functions}.")
+    functions = counted(len(findings), "function")
+    print(f"CrossHair has confirmed the contracts of {confirmed} of {functions}.")
     return code
 
 

@@ -22,7 +22,7 @@ from lychgate_conformance.program.kept import keep, load
 from lychgate_conformance.program.record import ProgramRun, run_command
 from lychgate_conformance.verdict import NotMeasured
 from lychgate_tools.options import positive
-from lychgate_tools.ui import ExitCode, Progress, UserError, colour, plain, print_json
+from lychgate_tools.ui import ExitCode, Progress, UserError, colour, counted, plain, print_json
 
 EXAMPLE = """lychgate crash -- ./save-settings
   lychgate crash --files ~/.config/shop --ignore '*.log' -- shop set colour blue
@@ -255,23 +255,19 @@ def _print(found: dict[str, Any]) -> None:
     for reason in found["not_judged"]:
         print(colour(f"NOT JUDGED: {plain(reason)}", "note"))
     outcome = {
-        "damage": f"Damage was found, with {_count(len(found['findings']), 'cause')},",
+        "damage": f"Damage was found, with {counted(len(found['findings']), 'cause')},",
         "not measured": "Not measured, although no damage was found",
         "good": "No damage was found",
     }[found["verdict"]]
     where = "" if found["model"] == PORTABLE.name else f" on {found['model']}"
-    size = f"{_count(found['calls'], 'call')}, {_count(found['reports'], 'report')}"
+    size = f"{counted(found['calls'], 'call')}, {counted(found['reports'], 'report')}"
     again = f", {found['during_recovery']:,} of them during a recovery" * bool(
         found["during_recovery"]
     )
     print(
-        f"{outcome} in {_count(found['crash_states'], 'crash state')}{where}{again} "
-        f"({_count(found['files_judged'], 'changed file')}, {size})."
+        f"{outcome} in {counted(found['crash_states'], 'crash state')}{where}{again} "
+        f"({counted(found['files_judged'], 'changed file')}, {size})."
     )
-
-
-def _count(number: int, noun: str) -> str:
-    return f"{number:,} {noun}{'' if number == 1 else 's'}"
 
 
 def _replay(args: argparse.Namespace) -> int:

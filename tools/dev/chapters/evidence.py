@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import hashlib
 import json
-import re
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
@@ -22,6 +21,7 @@ from dev.chapters.chapter import Chapter, Switch, chapters, switches
 from dev.walk import bindings
 from lychgate_tools.check import manifest
 from lychgate_tools.check.spec_dir import own_spec
+from lychgate_tools.check.spec_text import without_comments
 from lychgate_tools.page.from_dead_letter import Behaviour
 from lychgate_tools.tlc import toolchain
 from lychgate_tools.tlc.runner import Runner, TlcTask
@@ -45,7 +45,6 @@ Unfinished == told < {count}
 _STORY_CONFIG = """INIT Begin  NEXT Go  INVARIANT Unfinished
 CONSTANTS Workers = {"A", "B"}  Threads = {1}  Tasks = {"x", "y"}
 """
-_COMMENT = re.compile(r"\(\*.*?\*\)|\\\*[^\n]*", re.DOTALL)
 
 
 def load() -> dict[str, Entry]:
@@ -107,7 +106,7 @@ def story(chapter: Chapter, module: str) -> TlcTask:
 
 def _digest(task: TlcTask) -> str:
     """Return a digest of what TLC reads. Comments and white space do not count."""
-    text = _COMMENT.sub("", "\n".join([*task.modules.values(), task.config]))
+    text = without_comments("\n".join([*task.modules.values(), task.config]))
     return hashlib.sha256(" ".join(text.split()).encode()).hexdigest()[:16]
 
 
@@ -154,7 +153,7 @@ def shrink(switch: Switch) -> Entry:
 
     recording = type(machine.__name__, (machine,), {"teardown": teardown})
     options = {"derandomize": True, "report_multiple_bugs": False, "phases": ("generate", "shrink")}
-    with _planted(switch):
+    with _broken_core(switch):
         try:
             harness.run_examples(recording, switch.machine_model, 2000, **options)
         except Exception as error:  # Hypothesis has run the smallest example last.
@@ -170,7 +169,7 @@ def replay(switch: Switch, entry: Entry) -> str:
     """Take the recorded steps in the broken core. Return the error of the last one, if any."""
     harness, machine = bindings.machine("DeadLetter")
     model = harness.load(machine, switch.machine_model)
-    with _planted(switch), ExitStack() as stack:
+    with _broken_core(switch), ExitStack() as stack:
         twin = machine(model)
         stack.callback(twin.teardown)
         twin.check()
@@ -189,7 +188,7 @@ def _first_line(error: Exception) -> str:
 
 
 @contextmanager
-def _planted(switch: Switch) -> Iterator[None]:
+def _broken_core(switch: Switch) -> Iterator[None]:
     """Give the functions of the core the code that they have in the broken module."""
     module = import_module(f"lychgate.core.{Path(switch.path).stem}")
     broken: dict[str, Any] = {"__name__": module.__name__}

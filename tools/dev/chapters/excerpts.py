@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ast
 import re
 from dataclasses import replace
 
@@ -22,7 +21,7 @@ def function(entry: str, step: str) -> Excerpt:
     """
     file, name, *text = entry.split(maxsplit=2)
     path = f"{CORE}/{file}"
-    whole = _functions(path, source(path))[name]
+    whole = dict(sources.functions(path, source(path)))[name]
     pattern = re.escape(text[0]) if text else rf"  # (\w+, )*{step}(, \w+)*$"
     marked = {at for at, line in enumerate(whole.lines, whole.first) if re.search(pattern, line)}
     assert marked, f"no line of {entry} belongs to {step}"
@@ -31,19 +30,10 @@ def function(entry: str, step: str) -> Excerpt:
 
 def gap(switch: Switch) -> list[Excerpt]:
     """Return each function that a switch changes, with the lines that it removes and adds."""
-    correct = _functions(switch.path, source(switch.path))
-    broken = _functions(switch.path, switch.mutant.source())
+    correct = dict(sources.functions(switch.path, source(switch.path)))
+    broken = dict(sources.functions(switch.path, switch.mutant.source()))
     return [
         sources.changed(correct[name], [line for line in broken[name].lines if line.strip()])
         for name in correct
         if correct[name].lines != broken[name].lines
     ]
-
-
-def _functions(path: str, text: str) -> dict[str, Excerpt]:
-    lines = tuple(text.splitlines())
-    return {
-        node.name: Excerpt(path, node.lineno, lines[node.lineno - 1 : node.end_lineno])
-        for node in ast.walk(ast.parse(text))
-        if isinstance(node, ast.FunctionDef)
-    }

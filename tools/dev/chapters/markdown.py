@@ -9,6 +9,7 @@ from pathlib import PurePosixPath
 from dev.chapters import excerpts, traces
 from dev.chapters.chapter import Chapter, Exercise, Switch, chapters, switches
 from lychgate_tools.page import draw
+from lychgate_tools.page.figure import describe, figure
 from lychgate_tools.page.trace import Excerpt, Step, Trace
 
 FOLDER = "docs/how-it-works"
@@ -57,8 +58,8 @@ def _name(step: Step) -> str:
 
 def _picture(step: Step, name: str, pictures: dict[str, str]) -> str:
     path = f"pictures/{name}.svg"
-    pictures[path] = draw.figure(step.files, standalone=True) + "\n"
-    return f"![{draw.describe(step.files)}]({path})"
+    pictures[path] = figure(step.files, standalone=True) + "\n"
+    return f"![{describe(step.files)}]({path})"
 
 
 def _code(excerpt: Excerpt) -> Iterator[str]:

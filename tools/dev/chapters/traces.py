@@ -55,10 +55,8 @@ def whole_story(chapter: Chapter) -> tuple[Step, ...]:
 
 def counterexample(model: str) -> Trace:
     entry = evidence.load()[model]
-    module = excerpts.source(MODULE_PATH)
-    steps = from_dead_letter.steps(evidence.behaviour(entry), module, entry["violated"])
-    command = f"lychgate check --trace {model}"
-    return Trace(f"The counterexample of {model}", steps, command=command)
+    behaviour, module = evidence.behaviour(entry), excerpts.source(MODULE_PATH)
+    return from_dead_letter.counterexample(model, behaviour, module, entry["violated"])
 
 
 def consequences(switch: Switch) -> Consequences:

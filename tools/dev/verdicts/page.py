@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import quote
@@ -14,7 +15,6 @@ from lychgate_conformance import frame
 from lychgate_tools.check import manifest
 from lychgate_tools.check.spec_dir import locate
 from lychgate_tools.page import draw, from_dead_letter
-from lychgate_tools.page.trace import Trace
 from lychgate_tools.tlc.values import parse
 
 CHAPTERS = Path(__file__).parents[3] / "docs" / "how-it-works"
@@ -68,7 +68,7 @@ def render(
 several rows fail.</p>
 {"".join(_failures(reports))}
 <h2>What this run left out</h2>
-<ul>{"".join(f"<li>{_marked_up(it)}</li>" for it in _omissions(reports, left_out))}</ul>
+<ul>{"".join(f"<li>{draw.marked_up(it)}</li>" for it in _omissions(reports, left_out))}</ul>
 <h2>What this run did</h2>
 <ul class="parts">{"".join(map(_part, parts))}</ul>
 </main>
@@ -90,7 +90,7 @@ def _row(row: Row, tlc: Report | None, directory: Path) -> str:
 def _cell(check: str, verdict: Verdict) -> str:
     tone, sign = _LOOKS[verdict.status]
     findings = "".join(
-        f'<li class="{_LOOKS[it.status][0]}">{_marked_up(it.sentence)}</li>'
+        f'<li class="{_LOOKS[it.status][0]}">{draw.marked_up(it.sentence)}</li>'
         for it in verdict.findings
     )
     badge = f'<strong class="badge {tone}">{sign} {verdict.status.value}</strong>'
@@ -123,20 +123,19 @@ def _counterexample(result: Report, tlc: Report, broken: str = "") -> str:
     behaviour = from_dead_letter.Behaviour(states, [it["action"] for it in result["trace"][1:]])
     module = locate(tlc["spec"]).modules()[MODEL]
     violated = result["verdict"].removeprefix("violates ")
-    command = f"lychgate check --trace {result['name']}"
     try:
-        steps = from_dead_letter.steps(behaviour, module, violated)
+        trace = from_dead_letter.counterexample(result["name"], behaviour, module, violated)
     except KeyError:  # Readers change the specification, and they still need their verdicts.
+        command = f"lychgate check --trace {result['name']}"
         sentence = f"The variables have changed, so there is no picture. `{command}` prints them."
-        return f"<p>{_marked_up(sentence)}</p>"
-    title = f"TLC's counterexample for {result['name']}"
-    return draw.stepper(Trace(title, steps, broken, command=command))
+        return f"<p>{draw.marked_up(sentence)}</p>"
+    return draw.stepper(replace(trace, broken=broken))
 
 
 def _failures(reports: Reports) -> Iterator[str]:
     """Yield the evidence for each real failure: a trace, a shrunk example or a case's message."""
     if reports.tlc and (result := _result(MODEL, reports.tlc)) and result["trace"]:
-        title = _marked_up(f"`{MODEL}` {result['verdict']}")
+        title = draw.marked_up(f"`{MODEL}` {result['verdict']}")
         yield f'<h2 class="bad">{title}</h2>{_counterexample(result, reports.tlc)}'
     if reports.machine and reports.machine["failure"]:
         title = "The Hypothesis machine has found a difference"
@@ -147,7 +146,7 @@ def _failures(reports: Reports) -> Iterator[str]:
 
 
 def _failure(title: str, evidence: str, command: str) -> str:
-    return f"""<h2 class="bad">{_marked_up(title)}</h2>
+    return f"""<h2 class="bad">{draw.marked_up(title)}</h2>
 <pre class="evidence" tabindex="0">{frame.text(evidence)}</pre>
 <p>This command repeats the check: <code>{frame.text(command)}</code></p>"""
 
@@ -171,9 +170,3 @@ def _part(part: Part) -> str:
 <details><summary>Show the command and the report</summary>
 <code>{frame.text(part.command)}</code> wrote <a href="{quote(part.report)}">{part.report}</a>.
 </details></li>"""
-
-
-def _marked_up(sentence: str) -> str:
-    """Return a sentence as HTML, with the text between backticks as code."""
-    pieces = frame.text(sentence).split("`")
-    return "".join(f"<code>{it}</code>" if n % 2 else it for n, it in enumerate(pieces))

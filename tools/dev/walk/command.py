@@ -24,7 +24,7 @@ from lychgate_tools.check.models import default_jobs
 from lychgate_tools.check.spec_dir import Spec, locate
 from lychgate_tools.options import positive
 from lychgate_tools.tlc import toolchain
-from lychgate_tools.ui import ExitCode, Progress, UserError, print_json, seconds, table
+from lychgate_tools.ui import ExitCode, Progress, UserError, counted, print_json, seconds, table
 
 EXAMPLE = """./dev walk
   ./dev walk DeadLetterAlone --json"""
@@ -81,8 +81,8 @@ def run(args: argparse.Namespace) -> int:
     omitted = "the models that were not named"
     if not args.models:
         omitted = "the small models that are listed above, and all large models"
-    graphs = "graph" if len(rows) == 1 else "graphs"
-    print(f"The engine took every edge of {passed} of {len(rows)} {graphs}. Left out: {omitted}.")
+    graphs = counted(len(rows), "graph")
+    print(f"The engine took every edge of {passed} of {graphs}. Left out: {omitted}.")
     return code
 
 

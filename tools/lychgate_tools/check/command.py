@@ -36,7 +36,7 @@ from lychgate_tools.tlc import toolchain
 from lychgate_tools.tlc.runner import Runner
 from lychgate_tools.tlc.toolchain import Toolchain
 from lychgate_tools.tlc.values import render
-from lychgate_tools.ui import ExitCode, Progress, UserError, colour, print_json, table
+from lychgate_tools.ui import ExitCode, Progress, UserError, colour, counted, print_json, table
 
 EXAMPLE = """lychgate check --main
   lychgate check --trace DeadLetterOriginal"""
@@ -160,17 +160,13 @@ class _Scope:
         counts = Counter(model.time_class for model in self.left_out)
         parts = []
         if counts["quick"]:
-            parts.append(f"{_counted(counts['quick'], 'quick model')} (lychgate check)")
+            parts.append(f"{counted(counts['quick'], 'quick model')} (lychgate check)")
         if counts["full"]:
-            large = _counted(counts["full"], "large model")
+            large = counted(counts["full"], "large model")
             parts.append(f"{large} (lychgate check --time-class full)")
         if not self.finds_dead_actions:
             parts.append("the search for actions and clauses that no model reaches")
         return f"Left out: {', '.join(parts) or 'nothing'}."
-
-
-def _counted(count: int, noun: str) -> str:
-    return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
 
 
 def _check_options(args: argparse.Namespace) -> None:
@@ -308,8 +304,8 @@ def _print(results: list[ModelResult], dead: _Dead, reports: str | None) -> None
         )
     wrong = sum(bool(result.problems) for result in results) + len(dead.lines())
     states = sum(result.verdict.distinct or 0 for result in results)
-    summary = f"{_counted(len(results), 'model')}, {states:,} distinct states: "
-    print(summary + (_counted(wrong, "problem") if wrong else colour("all as expected", "good")))
+    summary = f"{counted(len(results), 'model')}, {states:,} distinct states: "
+    print(summary + (counted(wrong, "problem") if wrong else colour("all as expected", "good")))
     if reports:
         print(f"report: {Path(reports) / 'check.json'}")
 
@@ -350,7 +346,7 @@ def _record(scope: _Scope, results: list[ModelResult]) -> int:
     good = [result for result in results if result.verdict.said == result.model.expect]
     numbers = {result.model.name: measurements(result.model, result.verdict) for result in good}
     manifests.record(scope.spec, numbers)
-    print(f"recorded {len(good)} of {_counted(len(results), 'model')}")
+    print(f"recorded {len(good)} of {counted(len(results), 'model')}")
     print(scope.subject_line)
     for result in results:
         if result not in good:

@@ -34,7 +34,16 @@ from lychgate_tools.check.survivors import Review, SurvivorsFile
 from lychgate_tools.options import duration, memory, positive
 from lychgate_tools.tlc import cfg, helper, sany, toolchain
 from lychgate_tools.tlc.runner import Runner, TlcTask
-from lychgate_tools.ui import ExitCode, Progress, UserError, colour, print_json, seconds, table
+from lychgate_tools.ui import (
+    ExitCode,
+    Progress,
+    UserError,
+    colour,
+    counted,
+    print_json,
+    seconds,
+    table,
+)
 
 EXAMPLE = """lychgate mutate My.tla My.cfg Live.cfg
   lychgate mutate My.tla --only Send --budget 2m
@@ -486,8 +495,7 @@ def _print(tried: Sequence[Tried], report: dict[str, Any], subject: str) -> None
     counts = report["counts"]
     told = ", ".join(f"{count} {kind}" for kind, count in counts.items() if count)
     print(subject)
-    noun = "mutant" if len(tried) == 1 else "mutants"
-    print(f"{len(tried)} {noun} in {seconds(report['seconds'])}: {told}")
+    print(f"{counted(len(tried), 'mutant')} in {seconds(report['seconds'])}: {told}")
     if late := report["not_tried"]:
         why = "The budget or the memory ran out before every configuration had been tried"
         print(colour(f"{why} on {late} of them. Raise --budget or --memory.", "note"))

@@ -9,12 +9,16 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from itertools import islice
+from posixpath import basename
 from typing import TypeVar
 
+from lychgate_conformance.crash.state import CrashState
 from lychgate_tools.page.trace import Content, File, Piece, Step, Survivor
 
 Raw = TypeVar("Raw")
 """The content of a file as its source has it: bytes, or the cells of the specification."""
+_Reader = Callable[[str, Raw], tuple[Piece, ...]]
+"""A reader takes the name and the content of a file, and returns its pieces."""
 
 STATES_MAX = 4_000
 _SURVIVORS_MAX = 8
@@ -23,7 +27,7 @@ _SURVIVORS_MAX = 8
 def files_of(
     cache: Mapping[str, Raw],
     crash_states: Iterable[tuple[Mapping[str, Raw], bool]],
-    read: Callable[[str, Raw], tuple[Piece, ...]],
+    read: _Reader[Raw],
     notes: Mapping[str, str] = {},
     is_sample: bool = False,
 ) -> tuple[File, ...]:
@@ -36,38 +40,54 @@ def files_of(
     names = sorted({*cache, *(name for state, _ in states for name in state)})
     # If all states are bad, they do not tell which of several files is to blame.
     can_blame = len(names) == 1 or not all(is_bad for _, is_bad in states)
-
-    def content(name: str, raw: Raw | None) -> Content:
-        if raw is None:
-            return None
-        pieces, whole = read(name, raw), cache.get(name, raw)
-        is_prefix = isinstance(raw, bytes) and isinstance(whole, bytes) and whole.startswith(raw)
-        if (
-            is_prefix
-            and pieces
-            and pieces[-1].kind == "data"
-            and pieces[-1] not in read(name, whole)
-        ):
-            return (*pieces[:-1], Piece("data", "only a part"))  # All lengths make one picture.
-        return pieces
-
     files = []
     for name in names:
         is_always_bad: dict[Raw | None, bool] = {}
         for state, is_bad in states:
             raw = state.get(name)
             is_always_bad[raw] = is_always_bad.get(raw, can_blame) and is_bad
-        survivors = {Survivor(content(name, raw), bad) for raw, bad in is_always_bad.items()}
-        now = content(name, cache.get(name))
-        ordered = sorted(survivors, key=lambda it: _order(it, now))
-        kept = sorted(ordered, key=lambda it: it != ordered[0] and not it.is_bad)[:_SURVIVORS_MAX]
-        disk = tuple(it for it in ordered if it in kept)
-        has_more = len(disk) < len(ordered) or (is_sample and len(disk) > 1)
+        cached = cache.get(name)
+        survivors = {
+            Survivor(_content(name, raw, cached, read), is_bad)
+            for raw, is_bad in is_always_bad.items()
+        }
+        now = _content(name, cached, cached, read)
+        disk = _shortened(sorted(survivors, key=lambda it: _order(it, now)))
+        has_more = len(disk) < len(survivors) or (is_sample and len(disk) > 1)
         files.append(File(name, now, disk, notes.get(name, ""), is_sample=has_more))
     if any(file.has_bad_survivor for file in files if file.cache is not None):
         # A temporary file that comes back goes along with the damage, but is not its cause.
         files = [file if file.cache is not None else _without_blame(file) for file in files]
     return tuple(files)
+
+
+def files_left(state: Mapping[str, Raw], read: _Reader[Raw]) -> tuple[File, ...]:
+    """Return the files after a power cut, when the cache and the disk have the same contents."""
+    return files_of(state, [(state, False)], read)
+
+
+def by_name(state: CrashState) -> dict[str, bytes]:
+    """Return the content of each file of a simulated store, by its name without the directory."""
+    return {basename(path): content for path, content in state.files().items()}
+
+
+def _content(name: str, raw: Raw | None, cached: Raw | None, read: _Reader[Raw]) -> Content:
+    """Return the pieces of a file. All beginnings of one piece of cached data look the same."""
+    if raw is None:
+        return None
+    pieces = read(name, raw)
+    if pieces and isinstance(raw, bytes) and isinstance(cached, bytes) and cached.startswith(raw):
+        *whole, last = pieces
+        if last.kind == "data" and last not in read(name, cached):
+            return (*whole, Piece("data", "only a part"))
+    return pieces
+
+
+def _shortened(survivors: Sequence[Survivor]) -> tuple[Survivor, ...]:
+    """Keep as many as fit a picture, in their order. Prefer the first one and the bad ones."""
+    others = sorted(survivors[1:], key=lambda it: not it.is_bad)
+    kept = [*survivors[:1], *others][:_SURVIVORS_MAX]
+    return tuple(it for it in survivors if it in kept)
 
 
 def _without_blame(file: File) -> File:

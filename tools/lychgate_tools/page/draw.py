@@ -6,28 +6,15 @@ hides all steps but one. A page with steppers includes `STYLE` once, and `SCRIPT
 
 from __future__ import annotations
 
-import textwrap
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
 
 from lychgate_conformance import frame
 from lychgate_tools.page.figure import STYLE as FIGURE_STYLE
-from lychgate_tools.page.figure import describe, disk_label, figure, in_words
+from lychgate_tools.page.figure import boxed, disk_label, figure
 from lychgate_tools.page.trace import Difference, Excerpt, File, Step, Trace
-
-__all__ = [
-    "SCRIPT",
-    "STYLE",
-    "describe",
-    "excerpt",
-    "figure",
-    "lines_of",
-    "page",
-    "paragraph",
-    "stepper",
-    "text",
-]
+from lychgate_tools.ui import wrapped
 
 STYLE = FIGURE_STYLE + Path(__file__).with_name("stepper.css").read_text(encoding="utf-8")
 SCRIPT = Path(__file__).with_name("stepper.js").read_text(encoding="utf-8")
@@ -58,7 +45,8 @@ def stepper(trace: Trace, extra: Mapping[int, str] = {}) -> str:
     if not all(step.is_shown for step in trace.steps):
         show_all = f'<label><input type="checkbox"> Show all {total} steps</label>'
     broken = paragraph("broken", trace.broken, "Broken on purpose.")
-    broken += "".join(excerpt(code) for code in _changes_without_a_step(trace))
+    if not _differences(trace):  # No step shows the broken code, so it comes before the steps.
+        broken += "".join(map(excerpt, trace.changes))
     again = ""
     if trace.command:
         command = f"<code>{frame.text(trace.command)}</code>"
@@ -99,23 +87,22 @@ def lines_of(code: Excerpt) -> Iterator[tuple[str, str, str]]:
 
 
 def _differences(trace: Trace) -> list[int]:
-    steps = enumerate(trace.steps)
-    return [n for n, step in steps if step.is_shown and step.difference is not Difference.SAME]
-
-
-def _changes_without_a_step(trace: Trace) -> tuple[Excerpt, ...]:
-    return () if _differences(trace) else trace.changes
+    """Return the index of each visible step that is missing or extra."""
+    return [index for index, step in enumerate(trace.steps) if step.is_shown and step.differs]
 
 
 def _first_to_show(trace: Trace) -> int:
-    shown = [n for n, step in enumerate(trace.steps) if step.is_shown]
+    shown = [index for index, step in enumerate(trace.steps) if step.is_shown]
     return (_differences(trace) or shown or [0])[0]
 
 
 def _classes(step: Step) -> str:
-    return (
-        step.difference.value + " violation" * bool(step.violation) + " minor" * (not step.is_shown)
-    )
+    classes = [step.difference.value]
+    if step.violation:
+        classes.append("violation")
+    if not step.is_shown:
+        classes.append("minor")
+    return " ".join(classes)
 
 
 def _name(step: Step) -> str:
@@ -148,30 +135,35 @@ def _panel(step: Step, number: int | None, total: int, extra: str) -> str:
 
 
 def paragraph(kind: str, sentence: str, lead: str = "") -> str:
-    """Return a paragraph, or nothing if there is no sentence. Backticks mark code."""
+    """Return a paragraph, or nothing if there is no sentence. `kind` is its CSS class."""
     if not sentence:
         return ""
+    strong = f"<strong>{lead}</strong> " if lead else ""
+    return f'<p class="{kind}">{strong}{marked_up(sentence)}</p>'
+
+
+def marked_up(sentence: str) -> str:
+    """Return a sentence as HTML, with the text between backticks as code."""
     parts = frame.text(sentence).split("`")
-    html = "".join(f"<code>{part}</code>" if n % 2 else part for n, part in enumerate(parts))
-    return f'<p class="{kind}">{f"<strong>{lead}</strong> " if lead else ""}{html}</p>'
+    return "".join(f"<code>{part}</code>" if n % 2 else part for n, part in enumerate(parts))
 
 
 # --- text -------------------------------------------------------------------------------------
 
 
-def text(trace: Trace, width: int = 80, full: bool = False, has_title: bool = True) -> str:
+def text(trace: Trace, width: int = 80, full: bool = False) -> str:
     """Return the trace for a terminal. Below each step are the files that the step has changed.
 
     `full` adds the steps and the files that do not matter.
     """
-    lines = wrapped(trace.title, width) if has_title else []
+    lines = wrapped(trace.title, columns=width) if trace.title else []
     if trace.broken:
-        lines += ["", *wrapped(f"Broken on purpose. {trace.broken}", width)]
+        lines += ["", *wrapped(f"Broken on purpose. {trace.broken}", columns=width)]
     for code in trace.changes:
         lines += ["", f"  {code.path}"]
         lines += [f"  {_SIGNS[kind]} {n:>4} {line}".rstrip() for kind, n, line in lines_of(code)]
     if trace.verdict:
-        lines += ["", *wrapped(trace.verdict, width)]
+        lines += ["", *wrapped(trace.verdict, columns=width)]
     lines.append("")
     known: set[File] = set()
     for number, step in zip(trace.numbers(), trace.steps, strict=True):
@@ -179,40 +171,30 @@ def text(trace: Trace, width: int = 80, full: bool = False, has_title: bool = Tr
             files = [file for file in step.files if full or file.matters]
             gone = sorted({file.name for file in known} - {file.name for file in files})
             changed = [file for file in files if file not in known]
-            lines += _step_as_text(
-                step, number, changed + [File(it, None, ()) for it in gone], width
-            )
+            changed += [File(name, None, ()) for name in gone]
+            lines += _step_as_text(step, number, changed, width)
             known = set(files)
     hidden = 0 if full else sum(not (step.is_shown or step.is_missing) for step in trace.steps)
     if hidden:
         steps = "1 step that does" if hidden == 1 else f"{hidden} steps that do"
-        lines += ["", *wrapped(f"Add --full to see {steps} not matter here.", width)]
+        lines += ["", *wrapped(f"Add --full to see {steps} not matter here.", columns=width)]
     if trace.command:
         lines += ["", f"This command shows the trace again: {trace.command}"]
     return "\n".join(lines)
 
 
 def _step_as_text(step: Step, number: int | None, changed: list[File], width: int) -> list[str]:
-    mark = "" if step.difference is Difference.SAME else f"{step.difference.name}: "
+    mark = f"{step.difference.name}: " if step.differs else ""
     name = f"{step.actor} {step.action}".strip()
-    lines = wrapped(f"{mark}{name}. {step.sentence}", width, f"{number or '-':>3}  ", 5)
+    heading = f"{mark}{name}. {step.sentence}".rstrip()
+    lines = wrapped(heading, f"{number or '-':>3}  ", " " * 5, width)
     for file in changed:
-        lines += wrapped(
-            f"{file.name} ({file.note})" if file.note else file.name, width, " " * 7, 7
-        )
-        lines += wrapped(f"in the cache: [{in_words(file.cache)}]", width, " " * 9, 11)
+        lines += wrapped(file.name_and_note, " " * 7, " " * 7, width)
+        lines += wrapped(f"in the cache: {boxed(file.cache)}", " " * 9, " " * 11, width)
         if file.disk:
-            left = " or ".join(f"[{in_words(it.content)}]{' ✗' * it.is_bad}" for it in file.disk)
-            left += " or others" * file.is_sample
-            lines += wrapped(f"{disk_label(file)}: {left}", width, " " * 9, 11)
+            left = " or ".join(boxed(it.content) + (" ✗" if it.is_bad else "") for it in file.disk)
+            more = " or others" if file.is_sample else ""
+            lines += wrapped(f"{disk_label(file)}: {left}{more}", " " * 9, " " * 11, width)
     if step.violation:
-        lines += wrapped(f"✗ {step.violation}", width, " " * 5, 7)
+        lines += wrapped(f"✗ {step.violation}", " " * 5, " " * 7, width)
     return lines
-
-
-def wrapped(sentence: str, width: int, first: str = "", indent: int = 0) -> list[str]:
-    """Break a sentence into lines. `first` begins the first line, and the others are indented."""
-    rest = " " * indent
-    return textwrap.wrap(
-        sentence, width, initial_indent=first, subsequent_indent=rest, break_on_hyphens=False
-    )

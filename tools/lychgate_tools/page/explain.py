@@ -7,11 +7,11 @@ import re
 import sys
 from pathlib import Path
 
-from lychgate_tools.page import draw, output
+from lychgate_tools.page import output
 from lychgate_tools.page.lessons import real_files, render
 from lychgate_tools.page.lessons.lesson import LESSONS, Lesson, in_words
 from lychgate_tools.page.lessons.simulate import possible
-from lychgate_tools.ui import ExitCode, UserError, named, print_json, table
+from lychgate_tools.ui import ExitCode, UserError, named, print_json, table, wrapped
 
 EXAMPLE = """lychgate explain --list
   lychgate explain ghost-inode
@@ -81,7 +81,7 @@ def _teach(lesson: Lesson) -> None:
         print("Type the numbers of all that can happen, and press Enter: ", end="", flush=True)
         numbers = re.findall(r"\d", sys.stdin.readline())
         guess = [it for n, it in enumerate(lesson.answers, start=1) if str(n) in numbers]
-        judgement = draw.wrapped(render.judgement(lesson, guess), width) if guess else []
+        judgement = wrapped(render.judgement(lesson, guess), columns=width) if guess else []
         output.say("\n".join([*judgement, ""]))
     output.say(render.solution(lesson, width))
 

@@ -59,10 +59,9 @@ def describe(files: Iterable[File]) -> str:
     for file in files:
         if not file.matters:
             continue
-        name = f"{file.name} ({file.note})" if file.note else file.name
-        sentences.append(f"{name} in the cache: {in_words(file.cache)}.")
+        sentences.append(f"{file.name_and_note} in the cache: {in_words(file.cache)}.")
         if file.disk:
-            left = "; or ".join(survivor_in_words(survivor) for survivor in file.disk)
+            left = "; or ".join(_survivor_in_words(survivor) for survivor in file.disk)
             left += "; or others" * file.is_sample
             sentences.append(f"{disk_label(file).capitalize()}: {left}.")
     return " ".join(sentences)
@@ -75,7 +74,12 @@ def in_words(content: Content) -> str:
     return ", ".join(_piece_in_words(piece) for piece in content) or "empty"
 
 
-def survivor_in_words(survivor: Survivor) -> str:
+def boxed(content: Content) -> str:
+    """Return a content for a terminal, where brackets take the place of the tray."""
+    return f"[{in_words(content)}]"
+
+
+def _survivor_in_words(survivor: Survivor) -> str:
     return in_words(survivor.content) + (" (breaks a guarantee)" if survivor.is_bad else "")
 
 

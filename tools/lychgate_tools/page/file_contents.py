@@ -15,6 +15,7 @@ from lychgate.core.lines import body_of, is_valid
 from lychgate.disk.format import WalAdd, parse_dead, parse_wal
 from lychgate.records import JSON
 from lychgate_tools.page.trace import Piece
+from lychgate_tools.ui import counted
 
 NULS = Piece("damaged", "(NULs)")
 
@@ -55,10 +56,6 @@ def of_cells(cells: Sequence[str]) -> tuple[Piece, ...]:
     return tuple(pieces)
 
 
-def bytes_in_words(count: int) -> str:
-    return "1 byte" if count == 1 else f"{count:,} bytes"
-
-
 def _of_engine_line(line: bytes) -> list[Piece]:
     if not line.endswith(b"\n"):
         return [Piece("torn", "line") if line.strip(b"\0") else NULS]
@@ -74,5 +71,5 @@ def _of_engine_line(line: bytes) -> list[Piece]:
 def _of_text_line(line: bytes) -> list[Piece]:
     body = line.removesuffix(b"\n").rstrip(b"\0")
     is_text = body.isascii() and body.decode().isprintable() and len(body) <= _TEXT_MAX
-    text = body.decode() if is_text else bytes_in_words(len(body))
+    text = body.decode() if is_text else counted(len(body), "byte")
     return [Piece("data", text)] * bool(line.strip(b"\0")) + [NULS] * line.endswith(b"\0")

@@ -7,13 +7,14 @@ correct program as well. A step that only the correct program has is shown as mi
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import combinations, pairwise
 from typing import Any, NamedTuple
 
-from lychgate_tools.page.trace import Content, Difference, Excerpt, File, Piece, Step, Survivor
+from lychgate_tools.check.spec_text import Source
+from lychgate_tools.page import sources
+from lychgate_tools.page.trace import Content, Difference, File, Piece, Step, Survivor, Trace
 
 State = Mapping[str, Any]
 Caller = tuple[str, int]
@@ -51,10 +52,11 @@ _DOES = {
 """What the worker does in each action, as the rest of a sentence that begins with its name."""
 
 _CALLS = {"Start": "Open", "GiveUp": "Add", "Delete": "Remove"}
+"""Each of these actions begins a call, which then runs the program with that name."""
 _ERRORS = ("TimeOut", "WriteFails", "FsyncFails", "CallFails")
 _DEATHS = ("KillInWrite", "Kill", "PowerCut")
 
-VIOLATIONS = {
+_VIOLATIONS = {
     "OneAtATime": "Two workers now work on the file at the same time.",
     "NoLoss": "Task {lost} has left the WAL, but a power cut may leave a file without its record.",
     "RemovalStays": "The removal is about to return, although its record may still be there.",
@@ -71,6 +73,12 @@ class Behaviour(NamedTuple):
     actions: Sequence[str]
 
 
+def counterexample(model: str, behaviour: Behaviour, module: str, violated: str) -> Trace:
+    """Return the trace of a model in which TLC has found that a property is violated."""
+    title, command = f"The counterexample of {model}", f"lychgate check --trace {model}"
+    return Trace(title, steps(behaviour, module, violated), command=command)
+
+
 def steps(behaviour: Behaviour, module: str, violated: str = "") -> tuple[Step, ...]:
     """Return a step for each state, and between them the steps that a broken design lacks.
 
@@ -78,42 +86,42 @@ def steps(behaviour: Behaviour, module: str, violated: str = "") -> tuple[Step, 
     Everything before the last quiescent state that precedes a difference only sets the scene. Those
     steps do not matter, and what they lack has done no harm.
     """
-    correct = _CorrectDesign(module)
-    found = [Step("", "Init", "The store is empty.", files(behaviour.states[0]))]
+    correct, definitions = _CorrectDesign(module), sources.definitions(MODULE_PATH, module)
+
+    def with_code(step: Step, actions: Sequence[str]) -> Step:
+        code = [definitions[it] for it in dict.fromkeys(actions) if it in definitions]
+        return replace(step, excerpts=tuple(code))
+
+    found = [Step("", "Init", "The store is empty.", _files(behaviour.states[0]))]
     last_quiescent = start = 1
     for action, (before, after) in zip(behaviour.actions, pairwise(behaviour.states), strict=True):
         if _is_quiescent(before):
             last_quiescent = len(found)
         caller = _caller(before, after)
         taken = _step(action, caller, before, after)
-        found.append(replace(taken, excerpts=_definitions(module, [action])))
+        found.append(with_code(taken, [action]))
         if missing := correct.follow(action, caller, before, after):
             gap = _missing(missing, taken, _task(caller, before, after))
             matters = not _would_do_nothing(missing, after)
-            found.append(replace(gap, excerpts=_definitions(module, missing), matters=matters))
-        if found[-1].difference is not Difference.SAME:
+            found.append(with_code(replace(gap, matters=matters), missing))
+        if found[-1].differs:
             start = last_quiescent
     if violated:
-        sentence = VIOLATIONS.get(violated, "This state is the end of the counterexample.")
+        sentence = _VIOLATIONS.get(violated, "This state is the end of the counterexample.")
         sentence = sentence.format(lost=" and ".join(sorted(_at_risk(behaviour.states[-1]))))
         found[-1] = replace(found[-1], violation=f"`{violated}` is violated. {sentence}")
     found[:start] = [replace(step, matters=False) for step in found[:start]]
-    is_about_lock = violated in ("OneAtATime", "LockIsTaken")
-    is_about_flag = any("Flag" in step.action for step in found if step.is_missing)
-    has_flag = "ClearFlag" in behaviour.actions
-    if is_about_lock or (is_about_flag and has_flag):
+    if _does_lock_file_matter(found, violated):
         return tuple(found)
     return tuple(map(_without_lock, found))
 
 
-def _definitions(module: str, actions: Sequence[str]) -> tuple[Excerpt, ...]:
-    """Return the lines that define these actions. Every further line of one is indented."""
-    found = []
-    for action in dict.fromkeys(actions):
-        if match := re.search(rf"(?m)^{action}\([^)]*\) +==.*(\n .*)*", module):
-            first = module.count("\n", 0, match.start()) + 1
-            found.append(Excerpt(MODULE_PATH, first, tuple(match[0].splitlines())))
-    return tuple(found)
+def _does_lock_file_matter(found: Sequence[Step], violated: str) -> bool:
+    """Return True if the bug is in the lock, or in a dirty flag that is ever cleared."""
+    if violated in ("OneAtATime", "LockIsTaken"):
+        return True
+    lacks_flag = any("Flag" in step.action for step in found if step.is_missing)
+    return lacks_flag and any(it.action == "ClearFlag" for it in found if not it.is_missing)
 
 
 def _without_lock(step: Step) -> Step:
@@ -137,23 +145,24 @@ def _is_quiescent(state: State) -> bool:
 
 
 def _is_inside(todo: Sequence[str]) -> bool:
+    """Return True if a caller with these steps left is between its Lock and its Unlock."""
     return "Unlock" in todo and "Lock" not in todo
 
 
 def _step(action: str, caller: Caller | None, before: State, after: State) -> Step:
     if action == "PowerCut":
-        return Step("", action, "The power fails, and the host starts again.", files(after))
+        return Step("", action, "The power fails, and the host starts again.", _files(after))
     worker = caller[0] if caller else _worker(before, after)
     task = _task(caller, before, after)
     if action not in _DOES:
         sentence = f"{worker} takes the step `{action}`, which the correct design does not have."
-        return Step(worker, action, sentence, files(after), difference=Difference.EXTRA)
+        return Step(worker, action, sentence, _files(after), difference=Difference.EXTRA)
     sentence = f"{worker} {_DOES[action].format(task=task)}"
     if action == "Lock" and caller and task:
         sentence += f" in order to {'add' if after['job'][caller]['add'] else 'remove'} {task}"
     if action == "Write" and before["live"]["torn"]:
         sentence += ", which joins the torn tail and so fails its checksum"
-    return Step(worker, action, f"{sentence}.", files(after))
+    return Step(worker, action, f"{sentence}.", _files(after))
 
 
 def _missing(actions: Sequence[str], previous: Step, task: str) -> Step:
@@ -190,7 +199,10 @@ class _CorrectDesign:
     """Where each caller would be in the programs of DeadLetter.tla, and what the flag would say."""
 
     def __init__(self, module: str) -> None:
-        self._programs = {name: list(_program(module, name)) for name in _CALLS.values()}
+        source = Source({"DeadLetter": module})
+        self._programs = {
+            call: list(sources.program(source, "DeadLetter", name)) for call, name in _CALLS.items()
+        }
         self._todo: dict[Caller, list[str]] = {}
         self._is_dirty = True
 
@@ -201,7 +213,7 @@ class _CorrectDesign:
             return []
         left = after["todo"][caller]
         if action in _CALLS:
-            self._todo[caller] = list(self._programs[_CALLS[action]])
+            self._todo[caller] = list(self._programs[action])
         elif action in _DEATHS:
             self._todo[caller] = []
         elif action == "CallFails" and self._todo[caller][:1] == ["ClearFlag"]:
@@ -218,7 +230,9 @@ class _CorrectDesign:
     def _comes_before(self, caller: Caller, left: Sequence[str]) -> bool:
         """Return True if the correct program has a step before those that the caller has left."""
         todo = self._todo[caller]
-        return left[0] in todo and left[0] != todo[0] if left else bool(todo)
+        if not left:
+            return bool(todo)
+        return left[0] in todo and left[0] != todo[0]
 
     def _take(self, caller: Caller, state: State) -> str:
         """Take the next step of a caller. Two steps skip others, as in the specification."""
@@ -234,17 +248,10 @@ class _CorrectDesign:
         return step
 
 
-def _program(module: str, name: str) -> Iterator[str]:
-    """Yield the steps of a program, which the module defines as a concatenation of sequences."""
-    definition = re.search(rf"(?m)^{name} +==(.*(?:\n .*)*)", module)
-    for step, other in re.findall(r'"(\w+)"|\b([A-Z]\w+)', definition[1] if definition else ""):
-        yield from [step] if step else _program(module, other)
-
-
 # THE FILES.
 
 
-def files(state: State) -> tuple[File, ...]:
+def _files(state: State) -> tuple[File, ...]:
     """Return the files of a state: the dead letters, the temporary file, the lock and each WAL."""
     survivors = [Survivor(_content(it), _is_bad(it, state)) for it in _in_order(state)]
     note = "an fsync of it has failed" if state["spoiled"] else ""

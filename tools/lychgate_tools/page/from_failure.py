@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
+from itertools import pairwise
 
 from lychgate_conformance.blackbox.examination import CrashFailure
 from lychgate_conformance.blackbox.explain import problem
@@ -17,9 +18,9 @@ from lychgate_conformance.crash.replay import Replayer
 from lychgate_conformance.crash.state import cached_state
 from lychgate_conformance.crash.state_sets import SetLimits
 from lychgate_conformance.mutants import all_mutants
-from lychgate_tools.page.disk import changed_names, files_of, focused
+from lychgate_tools.page.disk import changed_names, files_left, files_of, focused
 from lychgate_tools.page.file_contents import of_file
-from lychgate_tools.page.trace import File, Step, Trace
+from lychgate_tools.page.trace import File, Step, Trace, as_sentence
 
 _LIMITS = SetLimits(states_max=2_000, sample=200)
 _MUTANTS = "lychgate_conformance.mutants:"
@@ -29,22 +30,22 @@ def trace_of(failure: CrashFailure, backend: str, case_id: str) -> Trace:
     """Return the trace of one failure. `backend` and `case_id` say where the suite found it."""
     steps = list(_steps(failure))
     left = failure.state.files()
-    files = files_of(left, [(left, False)] if failure.host_crash else [], of_file)
-    action, event = ("PowerCut", "The power fails.")
-    if not failure.host_crash:
-        action, event = "Kill", "The backend is killed."
+    if failure.host_crash:
+        action, event, files = "PowerCut", "The power fails.", files_left(left, of_file)
+    else:
+        action, event, files = "Kill", "The backend is killed.", files_of(left, (), of_file)
     verdict = f"A new process finds this damage after the crash: {problem(failure)}."
     steps.append(Step("", action, event, files, violation=verdict))
-    bugs = [it.bug for it in all_mutants() if _MUTANTS + it.name == backend]
-    return Trace(
-        f"The case {case_id} fails",
-        _only_what_matters(steps),
-        f"This backend is a mutant, which has this bug: {bugs[0].removesuffix('.')}."
-        if bugs
-        else "",
-        verdict,
-        f"lychgate conform {backend} --case {case_id}",
-    )
+    title, command = f"The case {case_id} fails", f"lychgate conform {backend} --case {case_id}"
+    return Trace(title, _only_what_matters(steps), _deliberate_bug(backend), verdict, command)
+
+
+def _deliberate_bug(backend: str) -> str:
+    """Say which bug a backend has if it is one of our mutants. Otherwise return nothing."""
+    for mutant in all_mutants():
+        if _MUTANTS + mutant.name == backend:
+            return as_sentence(f"this backend is a mutant, which has this bug: {mutant.bug}")
+    return ""
 
 
 def _steps(failure: CrashFailure) -> Iterator[Step]:
@@ -82,7 +83,7 @@ def _only_what_matters(steps: list[Step]) -> tuple[Step, ...]:
     names |= {file.name for step in steps for file in step.files if file.cache in contents}
     names = names or {file.name for step in steps for file in step.files}
     shown = [steps[0]]
-    for before, step in zip(steps, steps[1:], strict=False):
+    for before, step in pairwise(steps):
         matters = step.action == "Return" or bool(changed_names(before, step) & names)
         shown.append(replace(step, matters=matters))
     return focused(shown, names)

@@ -14,7 +14,7 @@ from lychgate_conformance.crash.listing import Listing
 from lychgate_conformance.crash.micro_ops import Ack
 from lychgate_conformance.crash.replay import Cut
 from lychgate_conformance.program.findings import Finding, short
-from lychgate_tools.page.disk import files_of
+from lychgate_tools.page.disk import files_left, files_of
 from lychgate_tools.page.file_contents import of_file
 from lychgate_tools.page.trace import Difference, Step, Trace
 
@@ -35,8 +35,7 @@ def trace_of(finding: Finding, words: Sequence[str]) -> Trace:
             sentence = f"The program lacks this call here: {gaps.pop(0)[1]['call']}."
             steps.append(Step("", "fsync", sentence, steps[-1].files, (), Difference.MISSING))
         steps.append(_step(finding, moment, inodes))
-    left = _contents(finding, finding.cut, inodes)
-    files = files_of(left, [(left, False)], of_file)
+    files = files_left(_contents(finding, finding.cut, inodes), of_file)
     damage = finding.problem_of(finding.cut)
     steps.append(Step("", "PowerCut", "The power fails.", files, violation=damage))
     return Trace(

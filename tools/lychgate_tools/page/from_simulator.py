@@ -15,8 +15,15 @@ from itertools import islice, pairwise
 from posixpath import basename
 
 from lychgate_conformance.crash.state import CrashState, cached_state
-from lychgate_tools.page.disk import STATES_MAX, changed_names, files_of, focused
-from lychgate_tools.page.file_contents import bytes_in_words, of_file
+from lychgate_tools.page.disk import (
+    STATES_MAX,
+    by_name,
+    changed_names,
+    files_left,
+    files_of,
+    focused,
+)
+from lychgate_tools.page.file_contents import of_file
 from lychgate_tools.page.sources import EngineCode
 from lychgate_tools.page.trace import Difference, File, Step, Trace, as_sentence
 from lychgate_tools.simulator.oracle import StoreOracle
@@ -27,6 +34,7 @@ from lychgate_tools.simulator.starts import LOCK
 from lychgate_tools.simulator.steps import Step as SystemStep
 from lychgate_tools.simulator.steps import module_of
 from lychgate_tools.simulator.target import ENGINE
+from lychgate_tools.ui import counted
 
 _RETURN = "Return"
 _LOOKS = ("open", "close", "read", "status", "set_owner", "is_named", "list_dir")
@@ -162,10 +170,10 @@ class _Recording(Playback):
         found += f", and the waiting tasks {tasks}" if tasks else ""
         then = f"cannot open the store: {self.seen.error}" if self.seen.error else f"finds {found}"
         if state is None:
-            files = files_of(_by_name(cached_state(self.run.machine.disk)), (), of_file)
+            files = files_of(by_name(cached_state(self.run.machine.disk)), (), of_file)
             action, event = "KillAll", "All processes end, and the machine keeps running."
         else:
-            files = files_of(_by_name(state), [(_by_name(state), False)], of_file)
+            files = files_left(by_name(state), of_file)
             action, event = "PowerCut", "The power fails."
         if not self.steps:
             event = "These files exist at first."
@@ -197,8 +205,8 @@ class _Recording(Playback):
     def _add(self, step: Step, oracle: StoreOracle | None) -> None:
         """Add a step with its files. The first step that allows a bad crash state says so."""
         states, is_sample = self._crash_states(oracle)
-        left = ((_by_name(state), bool(finding)) for state, finding in states)
-        cache = _by_name(cached_state(self.run.machine.disk))
+        left = ((by_name(state), bool(finding)) for state, finding in states)
+        cache = by_name(cached_state(self.run.machine.disk))
         step = replace(step, files=files_of(cache, left, of_file, self._locks(), is_sample))
         finding = next((finding for _, finding in states if finding), "")
         if finding and not self._warned:
@@ -236,15 +244,11 @@ def _letter(worker: int) -> str:
     return chr(ord("A") + worker)
 
 
-def _by_name(state: CrashState) -> dict[str, bytes]:
-    return {basename(path): content for path, content in state.files().items()}
-
-
 def _does(step: SystemStep) -> str:
     """Say what a system call does, as the rest of a sentence that begins with its worker."""
     call = step.call
     text = _ACTIONS.get(step.action) or _CALLS[call.name]
-    size, target = bytes_in_words(len(step.data or b"")), basename(str(call.arguments[-1]))
+    size, target = counted(len(step.data or b""), "byte"), basename(str(call.arguments[-1]))
     return text.format(file=f"`{basename(call.path)}`", size=size, target=f"`{target}`")
 
 
@@ -331,7 +335,7 @@ def _only_what_matters(steps: list[Step], is_about_locks: bool) -> tuple[Step, .
 
     The steps that open the store stay hidden, unless the bug or its damage appears only there.
     """
-    different = [it for it in steps if it.difference is not Difference.SAME]
+    different = [it for it in steps if it.differs]
     is_in_opening = bool(different) and not any(it.matters for it in different)
     if is_in_opening or any(it.violation and not it.matters for it in steps):
         steps = [replace(step, matters=True) for step in steps]
@@ -348,7 +352,7 @@ def _only_what_matters(steps: list[Step], is_about_locks: bool) -> tuple[Step, .
     shown = []
     for step, new in zip(steps, changes, strict=True):
         is_event = not step.actor or step.action in (_RETURN, "Kill", "Fork")
-        is_news = step.difference is not Difference.SAME or step.sentence.endswith(_INJECTED)
+        is_news = step.differs or step.sentence.endswith(_INJECTED)
         shown.append(
             replace(step, matters=step.matters and (is_event or is_news or bool(new & names)))
         )

@@ -34,7 +34,6 @@ State = Mapping[str, Any]
 _Cells = tuple[str, ...]
 
 _CHANGES_MAX = 8
-_SEQUENCE = r'<<(?:"\w+",?\s*)*>>'
 _KNOWN = {
     "present": "is acknowledged",
     "absent": "must be absent from now on",
@@ -111,8 +110,7 @@ def _only_what_matters(steps: list[Step]) -> tuple[Step, ...]:
     changes = [changed_names(*pair) for pair in pairwise(steps)]
     shown = [steps[0]]
     for step, names in zip(steps[1:], changes, strict=True):
-        is_different = step.difference is not Difference.SAME
-        shown.append(replace(step, matters=bool(names or step.sentence or is_different)))
+        shown.append(replace(step, matters=bool(names or step.sentence or step.differs)))
     return focused(shown, set().union(*changes) or {file.name for file in steps[0].files})
 
 
@@ -131,23 +129,17 @@ def _replacements(spec: Spec, source: Source, model: TlcModel) -> Iterator[_Repl
             continue
         old = sources.definition(spec, old_home, correct)
         code = sources.changed(old, [re.sub(rf"^{broken}\b", correct, it) for it in new.lines])
-        before, after = (list(_program(source, model.module, it)) for it in (correct, broken))
-        bodies = (
-            it for name, (_, it) in source.modules[old_home].definitions.items() if name != correct
+        before, after = (
+            list(sources.program(source, model.module, it)) for it in (correct, broken)
         )
-        others = [re.findall(r"\w+", it) for it in re.findall(_SEQUENCE, " ".join(bodies))]
+        others = _other_sequences(source, old_home, correct)
         yield _Replacement(correct, broken, code, (before, after) if before else ([], []), others)
 
 
-def _program(source: Source, module: str, name: str) -> Iterator[str]:
-    """Yield the steps of a definition that concatenates sequences of the names of actions."""
-    body = source.modules[source.defining(module, name) or module].definitions[name][1]
-    for part in body.split("\\o"):
-        part = part.strip()
-        if re.fullmatch(_SEQUENCE, part):
-            yield from (it for it in re.findall(r"\w+", part) if source.defining(module, it))
-        elif part.isidentifier() and source.defining(module, part):
-            yield from _program(source, module, part)
+def _other_sequences(source: Source, module: str, name: str) -> list[list[str]]:
+    """Return each sequence of names in a module, except those in the definition of `name`."""
+    bodies = [body for it, (_, body) in source.modules[module].definitions.items() if it != name]
+    return [re.findall(r"\w+", it) for it in re.findall(sources.SEQUENCE, " ".join(bodies))]
 
 
 def _with_differences(steps: list[Step], replacement: _Replacement) -> list[Step]:
@@ -206,10 +198,8 @@ def _steps(
     first = verdict.trace[0].values
     steps = [Step("", "Init", "This is the initial state.", _files(first, is_judged))]
     for before, after in pairwise(verdict.trace):
-        actor, sentence = (
-            _actor(before.values, after.values),
-            _sentence(before.values, after.values),
-        )
+        actor = _actor(before.values, after.values)
+        sentence = _sentence(before.values, after.values)
         step = Step(actor, after.action, sentence, _files(after.values, is_judged))
         code = _action(spec, source, model.module, after.action, replacements)
         is_replaced = any(after.action == it.correct for it in replacements)

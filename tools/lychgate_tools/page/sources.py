@@ -7,7 +7,8 @@ from __future__ import annotations
 
 import ast
 import inspect
-from collections.abc import Sequence
+import re
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from difflib import SequenceMatcher
 from functools import cache
@@ -16,9 +17,12 @@ from pathlib import Path
 import lychgate
 from lychgate_conformance.mutants.patch import patched
 from lychgate_tools.check.spec_dir import Spec
-from lychgate_tools.check.spec_text import read_module
+from lychgate_tools.check.spec_text import Source, read_module
 from lychgate_tools.page.trace import Excerpt
 from lychgate_tools.simulator.mutant import EngineMutant, codes_of
+
+SEQUENCE = r'<<\s*(?:"\w+"[\s,]*)*>>'
+"""This pattern matches a sequence of names in TLA+, such as <<"Lock", "Unlock">>."""
 
 _ENGINE = Path(lychgate.__file__).parent
 _LINES_AROUND = 7
@@ -67,10 +71,11 @@ class EngineCode:
         for correct, broken in self._changes:
             if correct.path == _path(name) and 0 <= line - correct.first < len(broken):
                 return changed(correct, broken, line - correct.first)
-        lines, functions = _engine_file(name)
-        begin, end = max(it for it in functions if it[0] <= line <= it[1])
-        first, last = max(begin, line - _LINES_AROUND), min(end, line + _LINES_AROUND)
-        return Excerpt(_path(name), first, lines[first - 1 : last], frozenset({line}))
+        around = [it for it in _engine_functions(name) if 0 <= line - it.first < len(it.lines)]
+        function = max(around, key=lambda it: it.first)  # This is the innermost one.
+        first = max(function.first, line - _LINES_AROUND)
+        lines = function.lines[first - function.first : line + _LINES_AROUND + 1 - function.first]
+        return Excerpt(function.path, first, lines, frozenset({line}))
 
 
 def _path(name: str) -> str:
@@ -78,18 +83,44 @@ def _path(name: str) -> str:
 
 
 @cache
-def _engine_file(name: str) -> tuple[tuple[str, ...], list[tuple[int, int]]]:
-    """Return the lines of a file, and the first and the last line of each function in it."""
+def _engine_functions(name: str) -> list[Excerpt]:
     source = (_ENGINE / name).read_text(encoding="utf-8")
-    functions = [it for it in ast.walk(ast.parse(source)) if isinstance(it, ast.FunctionDef)]
-    return tuple(source.splitlines()), [(it.lineno, it.end_lineno or 0) for it in functions]
+    return [function for _, function in functions(_path(name), source)]
+
+
+def functions(path: str, source: str) -> Iterator[tuple[str, Excerpt]]:
+    """Yield the name and the lines of each function and method in the text of a Python file."""
+    lines = tuple(source.splitlines())
+    for node in ast.walk(ast.parse(source)):
+        if isinstance(node, ast.FunctionDef):
+            yield node.name, Excerpt(path, node.lineno, lines[node.lineno - 1 : node.end_lineno])
+
+
+def definitions(path: str, source: str) -> dict[str, Excerpt]:
+    """Return each definition in the text of a TLA+ module, without the comments around it."""
+    lines = tuple(source.splitlines())
+    found = {}
+    for name, (first, body) in read_module(source).definitions.items():
+        length = min(body.rstrip().count("\n") + 1, _LINES_MAX)
+        found[name] = Excerpt(path, first, lines[first - 1 : first - 1 + length])
+    return found
 
 
 def definition(spec: Spec, module: str, name: str) -> Excerpt:
-    """Return a definition of the specification, without the comments around it."""
-    path = spec.paths()[module]
-    source = path.read_text(encoding="utf-8")
-    first, body = read_module(source).definitions[name]
-    length = min(body.rstrip().count("\n") + 1, _LINES_MAX)
-    lines = source.splitlines()[first - 1 : first - 1 + length]
-    return Excerpt(f"spec/{path.relative_to(spec.root).as_posix()}", first, tuple(lines))
+    """Return one definition of a module of the specification."""
+    file = spec.paths()[module]
+    path = f"spec/{file.relative_to(spec.root).as_posix()}"
+    return definitions(path, file.read_text(encoding="utf-8"))[name]
+
+
+def program(source: Source, module: str, name: str) -> Iterator[str]:
+    """Yield the steps of a definition that concatenates sequences of the names of actions."""
+    home = source.defining(module, name)
+    if home is None:
+        return
+    _, body = source.modules[home].definitions[name]
+    for part in map(str.strip, body.split("\\o")):
+        if re.fullmatch(SEQUENCE, part):
+            yield from (it for it in re.findall(r"\w+", part) if source.defining(module, it))
+        else:
+            yield from program(source, module, part)

@@ -1,7 +1,7 @@
 """A trace for people is a list of steps, each with the files as they are after that step.
 
-Every source of traces, from TLC to a recorded program, builds these values, and `draw.py` is the
-only code that turns them into pictures, pages and text.
+Every source of traces, from TLC to a recorded program, builds these values, and `draw.py` and
+`figure.py` turn them into pages, text and pictures.
 """
 
 from __future__ import annotations
@@ -46,6 +46,10 @@ class File:
     """A power cut may leave further contents, which `disk` does not list."""
 
     @property
+    def name_and_note(self) -> str:
+        return f"{self.name} ({self.note})" if self.note else self.name
+
+    @property
     def has_bad_survivor(self) -> bool:
         return any(survivor.is_bad for survivor in self.disk)
 
@@ -88,6 +92,10 @@ class Step:
     """A sentence that says which guarantee no longer holds after this step."""
     matters: bool = True
     """A step that does not matter is hidden until the reader asks for it."""
+
+    @property
+    def differs(self) -> bool:
+        return self.difference is not Difference.SAME
 
     @property
     def is_missing(self) -> bool:

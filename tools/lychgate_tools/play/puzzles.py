@@ -13,6 +13,7 @@ from contextlib import closing
 from dataclasses import replace
 from typing import NamedTuple
 
+from lychgate_tools.page.figure import boxed
 from lychgate_tools.page.from_simulator import finding_in_words
 from lychgate_tools.page.trace import File
 from lychgate_tools.play import screen
@@ -238,7 +239,7 @@ class Session:
     def _show_outcome(self, moment: Moment, outcome: Outcome, number: str) -> None:
         indent = " " * len(number)
         left = screen.contents(outcome.state)
-        files = [f"{_role(it.name)} {screen.boxed(left.get(it.name))}" for it in moment.files]
+        files = [f"{_role(it.name)} {boxed(left.get(it.name))}" for it in moment.files]
         self._say(*wrapped(", ".join(files), number, indent))
         self._say(*wrapped(_finds(moment, outcome), indent, indent))
 

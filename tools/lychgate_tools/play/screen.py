@@ -7,11 +7,10 @@ never marked as bad here, because that would give the solution of a puzzle away.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from posixpath import basename
 
 from lychgate_conformance.crash.state import CrashState
-from lychgate_tools.page.disk import files_of
-from lychgate_tools.page.figure import disk_label, in_words
+from lychgate_tools.page.disk import by_name, files_of
+from lychgate_tools.page.figure import boxed, disk_label
 from lychgate_tools.page.file_contents import of_file
 from lychgate_tools.page.from_simulator import finding_in_words
 from lychgate_tools.page.trace import Content, File
@@ -43,20 +42,12 @@ def keys(text: str) -> Iterator[str]:
 def files(game: Game) -> tuple[File, ...]:
     """Return the files as they are in the cache, each with what a power cut may leave of it."""
     states, _ = game.states()
-    return files_of(_by_name(game.cache()), ((_by_name(it), False) for it in states), of_file)
+    return files_of(by_name(game.cache()), ((by_name(it), False) for it in states), of_file)
 
 
 def contents(state: CrashState) -> dict[str, Content]:
     """Return the content of each file in one crash state, by the name of the file."""
-    return {name: of_file(name, content) for name, content in _by_name(state).items()}
-
-
-def _by_name(state: CrashState) -> dict[str, bytes]:
-    return {basename(path): content for path, content in state.files().items()}
-
-
-def boxed(content: Content) -> str:
-    return f"[{in_words(content)}]"
+    return {name: of_file(name, content) for name, content in by_name(state).items()}
 
 
 def file_lines(file: File) -> Iterator[str]:

@@ -24,6 +24,9 @@ class Call(NamedTuple):
     why: str
     difference: Difference
 
+    def __str__(self) -> str:
+        return f"{self.actor}: {in_words(self.text)}" if self.actor else in_words(self.text)
+
 
 class Answer(NamedTuple):
     """One way in which a program may end. The first answer whose pattern fits a state applies."""

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from lychgate_tools.litmus.on_disk import RealDirectory
 from lychgate_tools.litmus.program import bytes_of, start_of, step_of
-from lychgate_tools.page.lessons.lesson import Lesson, in_words
+from lychgate_tools.page.lessons.lesson import Lesson
 
 
 def run(lesson: Lesson, directory: Path) -> Iterator[str]:
@@ -44,7 +44,7 @@ def run(lesson: Lesson, directory: Path) -> Iterator[str]:
                     fds[child] = fds[actor]
                 case _:
                     real.take(step_of(call.text))
-            yield f"{actor}{': ' if actor else ''}{in_words(call.text)}{remark}"
+            yield f"{call}{remark}"
 
 
 def _try_lock(fd: int) -> bool:

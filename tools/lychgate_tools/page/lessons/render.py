@@ -7,13 +7,15 @@ second part is a closed `details` element, which works without scripts as well.
 from __future__ import annotations
 
 from collections.abc import Collection
+from dataclasses import replace
 from html import escape
 from pathlib import Path
 
 from lychgate_conformance import frame
 from lychgate_tools.page import draw
-from lychgate_tools.page.lessons.lesson import Answer, Call, Lesson, in_words
+from lychgate_tools.page.lessons.lesson import Answer, Lesson
 from lychgate_tools.page.lessons.simulate import possible, trace_of
+from lychgate_tools.ui import wrapped
 
 STYLE = draw.STYLE + Path(__file__).with_name("lesson.css").read_text(encoding="utf-8")
 SCRIPT = draw.SCRIPT + Path(__file__).with_name("lesson.js").read_text(encoding="utf-8")
@@ -29,7 +31,7 @@ def page(lesson: Lesson) -> str:
 
 def as_html(lesson: Lesson) -> str:
     """Return the content of a page that also includes `STYLE`, and `SCRIPT` at its end."""
-    calls = "".join(f"<li><code>{escape(_call(it))}</code></li>" for it in lesson.program())
+    calls = "".join(f"<li><code>{escape(str(it))}</code></li>" for it in lesson.program())
     cut = f'<p class="cut">{_CUTS[lesson.cut]}</p>' if lesson.cut in _CUTS else ""
     guesses = "\n".join(
         f'<label><input type="checkbox" data-possible="{int(it in _anywhere(lesson))}"> '
@@ -75,14 +77,15 @@ def _table(lesson: Lesson) -> str:
 
 def question(lesson: Lesson, width: int) -> str:
     """Return the text that comes before the guess. It numbers the answers from 1."""
-    lines = [*draw.wrapped(lesson.title, width), "", *draw.wrapped(lesson.story, width), ""]
+    lines = [*wrapped(lesson.title, columns=width), ""]
+    lines += [*wrapped(lesson.story, columns=width), ""]
     for call in lesson.program():
-        lines += draw.wrapped(_call(call), width, "    ", 6)
+        lines += wrapped(str(call), "    ", " " * 6, width)
     if lesson.cut in _CUTS:
-        lines += draw.wrapped(_CUTS[lesson.cut], width, "    ", 6)
-    lines += ["", *draw.wrapped(f"Question: {lesson.question}", width)]
+        lines += wrapped(_CUTS[lesson.cut], "    ", " " * 6, width)
+    lines += ["", *wrapped(f"Question: {lesson.question}", columns=width)]
     for number, answer in enumerate(lesson.answers, start=1):
-        lines += draw.wrapped(answer.label, width, f"{number:3}  ", 5)
+        lines += wrapped(answer.label, f"{number:3}  ", " " * 5, width)
     return "\n".join(lines)
 
 
@@ -101,15 +104,11 @@ def solution(lesson: Lesson, width: int) -> str:
     for answer in _anywhere(lesson):
         systems = ", ".join(name for name, it in possible(lesson).items() if answer in it)
         where = f" ({systems})" if systems else ""
-        lines += draw.wrapped(f"{_sign(answer)} {answer.label}{where}", width, "  ", 4)
-    lines += [draw.text(trace_of(lesson), width, has_title=False), ""]
-    lines += draw.wrapped(f"Rule: {lesson.rule} {_after_correction(lesson)}", width)
-    lines += ["", *draw.wrapped("The same subject comes up in lychgate itself:", width)]
+        lines += wrapped(f"{_sign(answer)} {answer.label}{where}", "  ", " " * 4, width)
+    lines += [draw.text(replace(trace_of(lesson), title=""), width), ""]
+    lines += wrapped(f"Rule: {lesson.rule} {_after_correction(lesson)}", columns=width)
+    lines += ["", *wrapped("The same subject comes up in lychgate itself:", columns=width)]
     return "\n".join(lines + [f"  {command}" for command in lesson.commands])
-
-
-def _call(call: Call) -> str:
-    return f"{call.actor}: {in_words(call.text)}" if call.actor else in_words(call.text)
 
 
 def _sign(answer: Answer) -> str:

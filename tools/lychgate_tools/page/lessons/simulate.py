@@ -19,7 +19,7 @@ from lychgate_conformance.crash.paths import dirty_units
 from lychgate_conformance.crash.state import CrashState, cached_state, crash_state_of
 from lychgate_conformance.crash.state_sets import SetLimits
 from lychgate_tools.litmus.program import apply, bytes_of, shown, start_of, step_of
-from lychgate_tools.page.disk import files_of
+from lychgate_tools.page.disk import files_left, files_of
 from lychgate_tools.page.file_contents import NULS
 from lychgate_tools.page.lessons.lesson import NEXT_PROGRAM, Answer, Call, Lesson, in_words
 from lychgate_tools.page.trace import Difference, File, Piece, Step, Trace
@@ -79,7 +79,7 @@ def trace_of(lesson: Lesson) -> Trace:
     state, answer = bad[0]
     violation = f"{lesson.question} {answer.label.capitalize()}."
     if lesson.cut == "end":
-        files = files_of(state.files(), [(state.files(), False)], partial(_pieces, lesson))
+        files = files_left(state.files(), partial(_pieces, lesson))
         steps.append(Step("", "power cut", "The power fails.", files))
     at = len(steps) - 1
     if lesson.cut == "any":
