@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shutil
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
@@ -11,6 +12,7 @@ import pytest
 
 from lychgate_conformance.blackbox.strace_adapter import need_strace
 from lychgate_conformance.verdict import NotMeasured
+from lychgate_tools.check.spec_dir import own_spec
 from lychgate_tools.page import draw, from_simulator
 from lychgate_tools.page.trace import Difference, Trace
 from lychgate_tools.simulator.mutant import find_mutant
@@ -140,6 +142,41 @@ def test_a_step_that_another_program_shares_is_not_called_extra(tmp_path: Path) 
     assert main(["check", "--trace", "WalNoFsync", "--page", str(page)]) == 0
     assert "FsyncCopy FsyncName" in buttons(page)
     assert "<del" in page.read_text("utf-8").partition('<ol class="steps">')[0]
+
+
+def test_the_threads_of_one_worker_have_names_of_their_own(tmp_path: Path) -> None:
+    page = tmp_path / "p.html"
+    assert main(["check", "--trace", "DeadLetterSharedDescriptor", "--page", str(page)]) == 0
+    assert "locked by A1 and A2" in page.read_text("utf-8")
+
+
+def test_a_model_that_holds_says_that_it_has_no_page(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert main(["check", "--trace", "Lock", "--page", str(tmp_path / "p.html")]) == 0
+    assert "p.html was not written" in capsys.readouterr().err
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("old", "new", "has_pictures"),
+    [
+        ('"Unlock", "Release">>', '"Unlock", "Release">>  \\* Add has no "fsync" now.', True),
+        ("spoiled", "renamed", False),
+    ],
+)
+def test_a_specification_that_a_reader_has_edited_gets_its_page(
+    old: str, new: str, has_pictures: bool, tmp_path: Path
+) -> None:
+    spec, page = shutil.copytree(own_spec().root, tmp_path / "spec"), tmp_path / "p.html"
+    text = (spec / "DeadLetter.tla").read_text("utf-8")
+    assert old in text
+    (spec / "DeadLetter.tla").write_text(text.replace('"Fsync", ', "").replace(old, new), "utf-8")
+    words = ["check", "--trace", "DeadLetterAlone", "--spec", str(spec)]
+    assert main([*words, "--page", str(page)]) == 1
+    html = page.read_text("utf-8")
+    assert "Write SetFlag ClearFlag" in buttons(page) and " ".join(words) in html
+    assert ('<svg class="files"' in html) == has_pictures
 
 
 @pytest.mark.slow

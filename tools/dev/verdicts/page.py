@@ -125,9 +125,9 @@ def _counterexample(result: Report, tlc: Report, broken: str = "") -> str:
     violated = result["verdict"].removeprefix("violates ")
     try:
         trace = from_dead_letter.counterexample(result["name"], behaviour, module, violated)
-    except KeyError:  # Readers change the specification, and they still need their verdicts.
+    except from_dead_letter.CHANGED_MODULE:  # The reader still needs the verdicts.
         command = f"lychgate check --trace {result['name']}"
-        sentence = f"The variables have changed, so there is no picture. `{command}` prints them."
+        sentence = f"The module has changed, so there is no picture. `{command}` prints the steps."
         return f"<p>{draw.marked_up(sentence)}</p>"
     return draw.stepper(replace(trace, broken=broken))
 

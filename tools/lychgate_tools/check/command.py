@@ -10,6 +10,8 @@ from __future__ import annotations
 
 import argparse
 import json
+import shlex
+import sys
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -63,7 +65,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--page",
         metavar="FILE",
-        help="with --trace: also write the counterexample to an HTML page, or to a .json file",
+        help="with --trace: also write the counterexample as an HTML page",
     )
     parser.add_argument(
         "--record", action="store_true", help="write the measured numbers into the manifest"
@@ -109,8 +111,8 @@ def run(args: argparse.Namespace) -> int:
         _interrupted(args, scope, results)
     if args.trace:
         [result] = results
-        if args.page and result.verdict.trace:
-            _write_page(spec, result, args.page)
+        if args.page:
+            _write_page(args, spec, result)
         return _print_trace(scope, result, args.json)
     if args.record:
         return _record(scope, results)
@@ -335,10 +337,16 @@ def _print_trace(scope: _Scope, result: ModelResult, as_json: bool) -> int:
     return result.code
 
 
-def _write_page(spec: Spec, result: ModelResult, path: str) -> None:
+def _write_page(args: argparse.Namespace, spec: Spec, result: ModelResult) -> None:
     from lychgate_tools.page import from_tlc, output  # nobody else needs the simulator
 
-    output.write(from_tlc.trace_of(spec, result.model, result.verdict), Path(path))
+    if not result.verdict.trace:
+        print(f"There is no counterexample, so {args.page} was not written.", file=sys.stderr)
+        return
+    trace = from_tlc.trace_of(spec, result.model, result.verdict)
+    if args.spec:
+        trace = replace(trace, command=f"{trace.command} --spec {shlex.quote(args.spec)}")
+    output.write(trace, Path(args.page))
 
 
 def _record(scope: _Scope, results: list[ModelResult]) -> int:

@@ -57,13 +57,17 @@ _ERRORS = ("TimeOut", "WriteFails", "FsyncFails", "CallFails")
 _DEATHS = ("KillInWrite", "Kill", "PowerCut")
 
 _VIOLATIONS = {
-    "OneAtATime": "Two workers now work on the file at the same time.",
+    "OneAtATime": "Two callers now work on the file at the same time.",
     "NoLoss": "Task {lost} has left the WAL, but a power cut may leave a file without its record.",
     "RemovalStays": "The removal is about to return, although its record may still be there.",
     "TasksStayPut": "A worker has taken the task of another worker that is still alive.",
     "LockIsTaken": "The lock stays taken for ever, so the next caller never gets it.",
     "TaskLeavesWal": "However long this goes on, the task never leaves the WAL.",
 }
+
+
+CHANGED_MODULE = (KeyError, TypeError)
+"""`steps` raises these if a reader has changed the variables, or added steps to the programs."""
 
 
 class Behaviour(NamedTuple):
@@ -152,7 +156,9 @@ def _is_inside(todo: Sequence[str]) -> bool:
 def _step(action: str, caller: Caller | None, before: State, after: State) -> Step:
     if action == "PowerCut":
         return Step("", action, "The power fails, and the host starts again.", _files(after))
-    worker = caller[0] if caller else _worker(before, after)
+    worker = _worker(before, after)
+    if caller:
+        worker = caller[0] if action in _DEATHS else _name(caller, before)
     task = _task(caller, before, after)
     if action not in _DOES:
         sentence = f"{worker} takes the step `{action}`, which the correct design does not have."
@@ -179,6 +185,13 @@ def _missing(actions: Sequence[str], previous: Step, task: str) -> Step:
 
 def _caller(before: State, after: State) -> Caller | None:
     return next((it for it, todo in before["todo"].items() if after["todo"][it] != todo), None)
+
+
+def _name(caller: Caller, state: State) -> str:
+    """Return the name of a caller's worker, with the number of the thread if it has several."""
+    worker, thread = caller
+    has_siblings = any(it != caller and it[0] == worker for it in state["todo"])
+    return f"{worker}{thread}" if has_siblings else worker
 
 
 def _worker(before: State, after: State) -> str:
@@ -297,7 +310,7 @@ def _copy(state: State) -> Iterator[File]:
 
 
 def _lock(state: State) -> File:
-    holders = " and ".join(sorted({worker for worker, _ in state["flock"]}))
+    holders = " and ".join(sorted(_name(caller, state) for caller in state["flock"]))
     flag = Piece("flag", "dirty" if state["dirty"] else "clean")
     survivors = tuple(Survivor((Piece("flag", it),)) for it in ("dirty", "from an old boot"))
     return File(LOCK, (flag,), survivors, f"locked by {holders}" if holders else "not locked")

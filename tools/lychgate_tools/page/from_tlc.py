@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from difflib import SequenceMatcher
 from itertools import pairwise, product
@@ -58,9 +59,11 @@ def trace_of(spec: Spec, model: TlcModel, verdict: TlcVerdict) -> Trace:
     """Return the trace of a verdict that has a counterexample."""
     source = Source(spec.modules())
     replacements = list(_replacements(spec, source, model))
+    steps = []
     if model.module in ("DeadLetter", "DeadLetterBroken"):
-        steps = _dead_letter_steps(spec, source, verdict, replacements)
-    else:
+        with suppress(*from_dead_letter.CHANGED_MODULE):  # It is then drawn like any other module.
+            steps = _dead_letter_steps(spec, source, verdict, replacements)
+    if not steps:
         steps = _steps(spec, source, model, verdict, replacements)
         for replacement in replacements:
             steps = _with_differences(steps, replacement)
