@@ -5,9 +5,12 @@ A page is one file that needs no network. It is readable without scripts, and in
 
 from __future__ import annotations
 
+import re
 from functools import cache
 from html import escape
 from pathlib import Path
+
+_UNPRINTABLE = re.compile(r"[\0-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\ud800-\udfff]")
 
 
 @cache
@@ -17,8 +20,11 @@ def style() -> str:
 
 
 def text(value: object) -> str:
-    """Escape a value for HTML, including the lone surrogates that UTF-8 cannot encode."""
-    return escape(str(value).encode("utf-8", "backslashreplace").decode("utf-8"))
+    """Escape a value for HTML, and spell out the characters that a page cannot show.
+
+    A file name may contain control characters, lone surrogates, or marks that reverse the text.
+    """
+    return escape(_UNPRINTABLE.sub(lambda it: ascii(it[0])[1:-1], str(value)))
 
 
 def page(title: str, body: str, own_style: str = "", about: str = "") -> str:

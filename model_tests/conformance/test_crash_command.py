@@ -66,6 +66,7 @@ def test_a_finding_names_the_calls_and_the_fix(
     assert (kept / "1" / "f").read_text() == "old"
     html = page.read_text("utf-8")
     assert "f is OLD" in html
+    assert f"--replay {kept}/1" in html, "the page must not suggest to run the program again"
     assert html.index("call 3: <code>rename") < html.index("lacks this call here: fsync of the dir")
 
 

@@ -150,11 +150,12 @@ def test_the_changed_code_comes_first_if_no_step_differs() -> None:
 
 
 def test_no_text_of_a_trace_becomes_markup() -> None:
-    evil = '"></script><script>alert(1)</script>\ud800'
+    evil = '"></script><script>alert(1)</script>\ud800\0\x1b\u202e'
     file = File(evil, (Piece("data", "<script>"),), (), evil)
     step = Step(evil, evil, evil, (file,), (Excerpt(evil, 1, (evil,)),), violation=evil)
     page = draw.page(Trace(evil, (step,), evil, evil, evil))
     assert page.encode().count(b"<script>") == 1
+    assert r"\ud800\x00\x1b\u202e" in page and not set(page) & set("\0\x1b\u202e")
     assert "http:" not in page and "https:" not in page and "src=" not in page
 
 

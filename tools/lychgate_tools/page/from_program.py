@@ -6,7 +6,6 @@ or the lost calls have changed, and a sample of the crash states after each call
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -42,7 +41,7 @@ def trace_of(finding: Finding, words: Sequence[str]) -> Trace:
         f"A power cut while {Path(words[0]).name} writes",
         tuple(steps),
         verdict=f"{finding.problem} {finding.suggested_fix()}",
-        command=f"lychgate crash -- {shlex.join(words)}",
+        command=finding.replay,
     )
 
 
