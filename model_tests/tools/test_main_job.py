@@ -86,7 +86,9 @@ def test_the_last_line_says_what_a_machine_without_strace_left_out() -> None:
 
 def test_the_directory_must_be_writable(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (tmp_path / "file").write_text("")
-    code = dev(["run", "--report", str(tmp_path / "r"), str(tmp_path / "file")])
+    (tmp_path / "index.html").write_text("the verdicts of an earlier run")
+    code = dev(["run", "--report", str(tmp_path), str(tmp_path / "file")])
+    assert not (tmp_path / "index.html").exists()
     assert code == ExitCode.FAULT
     assert "name another directory" in capsys.readouterr().err
 

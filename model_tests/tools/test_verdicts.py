@@ -196,6 +196,10 @@ def test_the_page_is_green_only_if_every_verdict_is(tmp_path: Path) -> None:
     assert "overall bad" in rendered(passing(), tmp_path, has_passed=False)
 
 
+def test_the_page_has_a_date_so_that_an_old_one_can_be_recognised(tmp_path: Path) -> None:
+    assert re.search(r"ended on \d{4}-\d\d-\d\d at ", rendered(passing(), tmp_path))
+
+
 def test_the_page_says_what_was_left_out(tmp_path: Path) -> None:
     html = rendered(with_case("L3-DLQ-001", partial="9 of 10 states were tried"), tmp_path)
     for text in ("Left out: much.", "took 36 of 180 edges", "9 of 10 states", "passed on a sample"):

@@ -100,13 +100,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     reports = reports_dir(args.report)
+    (reports / PAGE).unlink(missing_ok=True)  # A run that ends early must not leave old verdicts.
     has_strace = shutil.which("strace") is not None
     with tempfile.TemporaryDirectory(prefix="lychgate-run-") as temporary:
         directory = _writable(Path(args.directory) if args.directory else Path(temporary))
         if not has_strace:
             print(_NO_STRACE, file=sys.stderr, flush=True)
         toolchain.find()  # Download TLC and Java once, here, where the user sees what is fetched.
-        (reports / PAGE).unlink(missing_ok=True)  # An interrupted run must not leave old verdicts.
         chosen = all_parts(directory) if args.all else main_parts(directory, has_strace)
         at_once = 2 if args.all else 1
         outcomes = []

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import time
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -60,6 +61,7 @@ def render(
     body = f"""<main>
 <h1>Do the five protocols hold?</h1>
 <p class="overall {tone}">{frame.text(verdict)}</p>
+<p class="quiet">This run ended on {time.strftime("%Y-%m-%d at %H:%M %Z")}.</p>
 <table class="verdicts">
 <thead><tr><th scope="col">protocol</th>{heads}</tr></thead>
 {"".join(_row(row, reports.tlc, directory) for row in table)}
