@@ -8,17 +8,20 @@ to a second command, you must add the command there, and so you read what the na
 from __future__ import annotations
 
 import argparse
+import ast
+import inspect
 import re
 from collections import defaultdict
 from collections.abc import Iterator
 from pathlib import Path
-from types import SimpleNamespace
+from types import ModuleType, SimpleNamespace
 
 import pytest
 
 from dev.cli import DEV
 from lychgate_conformance import plugin
 from lychgate_tools.cli import LYCHGATE
+from lychgate_tools.command_line import Program
 from lychgate_tools.options import duration, duration_or_zero
 
 PAGE = Path(__file__).parents[2] / "docs" / "commands.md"
@@ -75,6 +78,36 @@ def test_a_shared_name_takes_the_same_values_everywhere(
     for name, users in uses.items():
         taken = {command: values(name, action) for command, action in users.items()}
         assert len(set(taken.values())) == 1, f"{name} takes different values: {taken}"
+
+
+def _defined(parser: argparse.ArgumentParser) -> Iterator[str]:
+    yield from parser._defaults
+    for action in parser._actions:
+        yield action.dest
+        if isinstance(action, argparse._SubParsersAction):
+            for subparser in action.choices.values():
+                yield from _defined(subparser)
+
+
+def _uses_of_args(module: ModuleType) -> Iterator[ast.Attribute]:
+    for node in ast.walk(ast.parse(inspect.getsource(module))):
+        if isinstance(node, ast.Attribute) and ast.unparse(node.value) == "args":
+            yield node
+
+
+@pytest.mark.parametrize(
+    ("program", "command"),
+    [pytest.param(it, name, id=name) for it in (LYCHGATE, DEV) for name in it.commands],
+)
+def test_a_command_reads_only_options_that_it_has(program: Program, command: str) -> None:
+    """mypy cannot see that `args.old_name` outlives a rename. Imported modules count as well."""
+    own = program._module(command)
+    imported = [it for it in vars(own).values() if inspect.ismodule(it)]
+    helpers = [it for it in imported if not hasattr(it, "EXAMPLE")]  # Those are other commands.
+    modules = [own, *(it for it in helpers if it.__name__.startswith(f"{program.package}."))]
+    nodes = [node for module in modules for node in _uses_of_args(module)]
+    assigned = {node.attr for node in nodes if isinstance(node.ctx, ast.Store)}
+    assert {node.attr for node in nodes} <= {*_defined(program.parser(command)), *assigned}
 
 
 def test_no_name_is_the_plural_of_another(uses: dict[str, dict[str, argparse.Action]]) -> None:
