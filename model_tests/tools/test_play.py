@@ -156,10 +156,13 @@ def test_the_last_puzzle_has_no_solution(capsys: pytest.CaptureFixture[str]) -> 
 
 def test_a_person_at_a_terminal_gets_a_prompt_and_may_mistype() -> None:
     terminal, its_end = os.openpty()
-    os.write(terminal, b"what\nb\n\n\n\nc\n9\n2\nq\n")
+    os.write(terminal, b"what\xff\nb\n\n\n\nc\n9\n2\nq\n")
     try:
         command = [sys.executable, "-m", "lychgate_tools.cli", "play"]
-        done = subprocess.run(command, stdin=its_end, capture_output=True, text=True, timeout=300)
+        env = {**os.environ, "PYTHONIOENCODING": "utf-8:strict"}  # Most locales are strict.
+        done = subprocess.run(
+            command, stdin=its_end, capture_output=True, text=True, env=env, timeout=300
+        )
     finally:
         os.close(terminal)
         os.close(its_end)

@@ -168,7 +168,8 @@ def test_a_model_that_holds_says_that_it_has_no_page(
 def test_a_specification_that_a_reader_has_edited_gets_its_page(
     old: str, new: str, has_pictures: bool, tmp_path: Path
 ) -> None:
-    spec, page = shutil.copytree(own_spec().root, tmp_path / "spec"), tmp_path / "p.html"
+    spec = shutil.copytree(own_spec().root, tmp_path / "spec", symlinks=True)
+    page = tmp_path / "p.html"
     text = (spec / "DeadLetter.tla").read_text("utf-8")
     assert old in text
     (spec / "DeadLetter.tla").write_text(text.replace('"Fsync", ', "").replace(old, new), "utf-8")

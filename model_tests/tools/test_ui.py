@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import json
 
 import pytest
 
@@ -88,3 +89,12 @@ def test_unknown_names() -> None:
     error = unknown("model", "zzz", ["Wal", "Lock"])
     assert error.message == "no model named 'zzz'; there are: Lock, Wal"
     assert error.code == ExitCode.USAGE
+
+
+@pytest.mark.parametrize("encoding", ["ascii", "latin-1", "utf-8"])
+def test_json_is_valid_in_every_locale(encoding: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    value, written = ["é · → 🔒 \udcff"], io.BytesIO()
+    out = io.TextIOWrapper(written, encoding, errors="backslashreplace", write_through=True)
+    monkeypatch.setattr("sys.stdout", out)
+    ui.print_json(value)
+    assert json.loads(written.getvalue().decode("utf-8")) == value

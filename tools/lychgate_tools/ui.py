@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import argparse
 import difflib
+import io
 import json
 import os
 import shutil
@@ -18,7 +19,7 @@ import sys
 import textwrap
 import threading
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import IntEnum
 from typing import TextIO, TypeAlias, TypeVar
 
@@ -94,7 +95,16 @@ def counted(number: int, noun: str) -> str:
 
 
 def print_json(value: object) -> None:
-    print(json.dumps(value, indent=2, ensure_ascii=False))
+    """Print JSON. Unless stdout takes UTF-8, use JSON's escapes, because Python's are invalid."""
+    is_utf8 = (sys.stdout.encoding or "").lower() == "utf-8"
+    print(json.dumps(value, indent=2, ensure_ascii=not is_utf8))
+
+
+def typed_lines() -> Iterator[str]:
+    """Yield the lines of stdin. A byte that is no character becomes a replacement character."""
+    if isinstance(sys.stdin, io.TextIOWrapper):
+        sys.stdin.reconfigure(errors="replace")
+    yield from sys.stdin
 
 
 # --- colour and tables ------------------------------------------------------------------------

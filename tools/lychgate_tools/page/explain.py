@@ -11,7 +11,7 @@ from lychgate_tools.page import output
 from lychgate_tools.page.lessons import real_files, render
 from lychgate_tools.page.lessons.lesson import LESSONS, Lesson, in_words
 from lychgate_tools.page.lessons.simulate import possible
-from lychgate_tools.ui import ExitCode, UserError, named, print_json, table, wrapped
+from lychgate_tools.ui import ExitCode, UserError, named, print_json, table, typed_lines, wrapped
 
 EXAMPLE = """lychgate explain --list
   lychgate explain ghost-inode
@@ -79,7 +79,7 @@ def _teach(lesson: Lesson) -> None:
     output.say(render.question(lesson, width) + "\n")
     if sys.stdin.isatty() and sys.stdout.isatty():
         print("Type the numbers of all that can happen, and press Enter: ", end="", flush=True)
-        numbers = re.findall(r"\d", sys.stdin.readline())
+        numbers = re.findall(r"\d", next(typed_lines(), ""))
         guess = [it for n, it in enumerate(lesson.answers, start=1) if str(n) in numbers]
         judgement = wrapped(render.judgement(lesson, guess), columns=width) if guess else []
         output.say("\n".join([*judgement, ""]))

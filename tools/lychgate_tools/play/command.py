@@ -16,7 +16,7 @@ from lychgate_tools.play import puzzles, screen
 from lychgate_tools.play.game import END, Game
 from lychgate_tools.simulator.mutant import find_mutant
 from lychgate_tools.simulator.target import ENGINE
-from lychgate_tools.ui import ExitCode, UserError, print_json, wrapped
+from lychgate_tools.ui import ExitCode, UserError, print_json, typed_lines, wrapped
 
 EXAMPLE = f"""lychgate play
   lychgate play --puzzle 3
@@ -91,10 +91,11 @@ def run(args: argparse.Namespace) -> int:
 
 def _typed(with_prompt: bool) -> Iterator[str]:
     """Yield the lines of standard input without their ends."""
+    lines = typed_lines()
     while True:
         if with_prompt:
             print("> ", end="", flush=True)
-        line = sys.stdin.readline()
+        line = next(lines, "")
         if not line:
             return
         yield line.strip()
