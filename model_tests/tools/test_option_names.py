@@ -103,7 +103,7 @@ def test_a_command_reads_only_options_that_it_has(program: Program, command: str
     """mypy cannot see that `args.old_name` outlives a rename. Imported modules count as well."""
     own = program._module(command)
     imported = [it for it in vars(own).values() if inspect.ismodule(it)]
-    helpers = [it for it in imported if not hasattr(it, "EXAMPLE")]  # Those are other commands.
+    helpers = [it for it in imported if not hasattr(it, "run")]  # Those are other commands.
     modules = [own, *(it for it in helpers if it.__name__.startswith(f"{program.package}."))]
     nodes = [node for module in modules for node in _uses_of_args(module)]
     assigned = {node.attr for node in nodes if isinstance(node.ctx, ast.Store)}
