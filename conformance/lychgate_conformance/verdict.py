@@ -113,30 +113,30 @@ def _parts(cause: str) -> _Cause:
     return _Cause(text) if found is None else _Cause(*found.groups())
 
 
-def same_cause(one: str, other: str) -> bool:
-    """Tell whether two causes are one bug.
+def same_cause(one: str, other: str, power_cut: bool = True) -> bool:
+    """Tell whether two causes are one bug. `power_cut` is false if both show without one.
 
     Methods share the code that writes a file, and one method may write files of many names. So the
     same mistake is one bug if either its method or its file is the same.
     """
     first, second = _parts(one), _parts(other)
     if first.what.startswith(FAILED) and second.what.startswith(FAILED):
-        return _same_handling(first, second)
+        return _same_handling(first, second, power_cut)
     return first.what == second.what and (
         first.method == second.method or first.file == second.file
     )
 
 
-def _same_handling(first: _Cause, second: _Cause) -> bool:
+def _same_handling(first: _Cause, second: _Cause, power_cut: bool) -> bool:
     """Tell whether two failed calls show one mistake in the handling of errors.
 
     A store handles the errors of one system call in one place. And a method that cannot stop
-    halfway through its work on a file does harm whichever call stops it. A failed sync is a case of
-    its own, because it also loses what was written before.
+    halfway through its work on a file does harm whichever call stops it. If a power cut follows, a
+    failed sync is a case of its own, because it also loses what was written before.
     """
     if first.what == second.what:
         return True
-    if "sync" in first.what or "sync" in second.what:
+    if power_cut and ("sync" in first.what or "sync" in second.what):
         return False
     return bool(first.file) and (first.method, first.file) == (second.method, second.file)
 

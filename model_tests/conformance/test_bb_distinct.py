@@ -11,7 +11,7 @@ from lychgate_conformance.blackbox.strace import strace_path
 from lychgate_conformance.runner.report import as_text
 from lychgate_conformance.runner.result import Result
 from lychgate_conformance.runner.summary import bugs_of, summary_of
-from lychgate_conformance.verdict import effect_of
+from lychgate_conformance.verdict import cause_at, effect_of, same_cause
 
 pytestmark = [
     pytest.mark.slow,
@@ -30,7 +30,7 @@ def results(store: str, *case_ids: str) -> tuple[Result, ...]:
 
 def test_two_missing_fsyncs_of_one_kind_are_two_bugs() -> None:
     (found,) = results("TwoRenames", "L3-WAL-001")
-    lacks = "through a missing fsync of the directory deferred-store after a rename"
+    lacks = "caused by a missing fsync of the directory deferred-store after a rename"
     assert found.signature.splitlines() == [
         f"loses tasks; {lacks} in add_task (*.job)",
         f"shows what is gone; {lacks} in remove_task (done)",
@@ -118,3 +118,11 @@ def test_a_store_without_dead_tasks_does_not_claim_to_list_them() -> None:
 def test_files_that_a_store_rebuilds_can_be_named(rebuilds: str, verdict: str) -> None:
     target = load_target("faulty_store:MapsItsLock", {"rebuilds": rebuilds})
     assert run(target, Options(case_ids=("L3-WAL-001",))).results[0].verdict.value == verdict
+
+
+@pytest.mark.parametrize(("power_cut", "are_one"), [(False, True), (True, False)])
+def test_a_failed_fsync_is_a_bug_of_its_own_only_before_a_power_cut(
+    power_cut: bool, are_one: bool
+) -> None:
+    causes = [cause_at(f"a failed {call}", "tick", "log-*") for call in ("write", "fsync")]
+    assert same_cause(causes[0], causes[1], power_cut) is are_one

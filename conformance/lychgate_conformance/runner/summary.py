@@ -67,7 +67,8 @@ class Bug:
         the same guarantee and effect.
         """
         if other.cause:
-            return same_cause(self.cause, other.cause)
+            power_cut = bool(self.file_systems or other.file_systems)
+            return same_cause(self.cause, other.cause, power_cut)
         if self.guarantee != other.guarantee:
             return False
         if self.guarantee != "calls" or other.is_charged:

@@ -68,7 +68,10 @@ class OriginalWal:
     def _create(self) -> BufferedRandom:
         # Bug: nobody fsyncs the directory, so a power cut may take the name of a new log away.
         while True:
-            name = f"{self._start}0-{time.strftime('%Y%m%d')}-{os.getpid()}-{secrets.token_hex(8)}"
+            # The original draws these digits at random, and some of its bugs show only if the newer
+            # log sorts first. We count down, so that they show in every run.
+            digits = f"{2**63 - time.monotonic_ns():016x}"
+            name = f"{self._start}0-{time.strftime('%Y%m%d')}-{os.getpid()}-{digits}"
             if (log := self._locked(name)) is not None:
                 return log
 
