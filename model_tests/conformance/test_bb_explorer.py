@@ -76,7 +76,7 @@ def test_sqlite_with_its_default_setting_loses_a_commit(explorers: Explorers) ->
     ((cause, failure),) = examples.items()
     assert cause.startswith("a missing fsync of the directory store after an unlink")
     text = explain(failure)
-    assert "host crash: dead 'a' lost" in text
+    assert "power cut: dead 'a' lost" in text
     assert "the unlinking of deferred-db-journal: unlink(" in text
     assert "hit under: portable, ext4, xfs, btrfs" in text
     assert f"crash state {failure.state.digest()[:16]}:" in text
@@ -143,7 +143,7 @@ def test_a_successor_builds_on_a_name_that_is_not_durable(explorers: Explorers) 
     examples, fix = next(it for it in (diagnose(one, explorer.tally) for one in kills) if it[0])
     ((cause, failure),) = examples.items()
     lines = [line.strip() for line in explain(failure).splitlines()]
-    assert "host crash: dead 'c' lost" in lines[0]
+    assert "power cut: dead 'c' lost" in lines[0]
     place = lines.index("exit")
     assert lines[place - 1].startswith("rename(") and lines[place + 1] == "2/open"
     lost = lines[lines.index("lost with the crash:") + 1]

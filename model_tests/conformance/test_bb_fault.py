@@ -270,7 +270,7 @@ def test_what_a_failed_fsync_loses_is_lost_though_the_next_one_works(faulters: F
     problem = broken(faulter, script, fault_of(faulter, script, "fsync", "deferred-dead", "EIO"))
     assert problem is not None
     text = str(problem)
-    assert "fails with EIO" in text.splitlines()[0] and "host crash: dead 'a' lost" in text
+    assert "fails with EIO" in text.splitlines()[0] and "power cut: dead 'a' lost" in text
     assert "fsync(/store/deferred-dead) = EIO" in text and "crash state " in text
 
 

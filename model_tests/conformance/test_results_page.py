@@ -22,7 +22,7 @@ NAME = "examples.third_party.litequeue_store:Full"
 def held(version: str | None) -> ListedStore:
     words = ("passed", "failed", "not supported", "NOT MEASURED", "no verdict", "left out")
     counts = {str(level): dict.fromkeys(words, 1) for level in LEVELS if version}
-    lost = Observation("L3-DLQ-001", "host crash", "fail", "dead 'a' lost", "open; dead:a", "", "x")
+    lost = Observation("L3-DLQ-001", "power cut", "fail", "dead 'a' lost", "open; dead:a", "", "x")
     return ListedStore(
         NAME, version, "", counts, (), (lost,) if version else (), 3 if version else -1
     )

@@ -114,7 +114,7 @@ def test_a_damaged_record(
     monkeypatch.setenv("COLUMNS", "40")  # A command must not be wrapped, even in a narrow terminal.
     assert main(["dead", "list", str(store), "--prefix", "shop "]) == 0
     done = run(capsys.readouterr().err)
-    assert (done.returncode, "bad line" in done.stdout) == (1, True), done
+    assert (done.returncode, "damaged line" in " ".join(done.stdout.split())) == (1, True), done
 
 
 def test_a_damaged_delivery_queue(tmp_path: Path) -> None:

@@ -100,7 +100,7 @@ def test_json_and_codes(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> N
 
 
 def test_files_of_the_disk_backend(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """The command explains the WAL, the dead-letter file and the lock file, and reports bad lines.
+    """The command explains the WAL, the dead-letter file and the lock file, and reports damage.
 
     See requirements D8, D16 and W1.
     """

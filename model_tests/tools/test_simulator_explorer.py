@@ -202,7 +202,7 @@ def test_a_finding_is_shrunk_and_replayed_by_one_command() -> None:
     text = replay(parse_plan(str(small.plan)), target, said.append)
     assert text.startswith("acknowledged-add-lost")
     assert any("Write" in entry for entry in said)
-    assert any("the host crashes and leaves state" in entry for entry in said)
+    assert any("the power is cut and leaves state" in entry for entry in said)
     # The real engine never leaves that crash state.
     with pytest.raises(LookupError, match="this crash cannot leave the state"):
         replay(small.plan, SimulatedEngine(), said.append)

@@ -78,7 +78,10 @@ class ContractResult:
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
-        "functions", nargs="*", metavar="FUNCTION", help="check only the contracts of these"
+        "functions",
+        nargs="*",
+        metavar="FUNCTION",
+        help="check only the contracts of these functions",
     )
     parser.add_argument(
         "--per-condition",

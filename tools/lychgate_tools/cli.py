@@ -18,7 +18,7 @@ LYCHGATE = Program(
         "run and change models": {
             "check": Subcommand("check.command", "check the TLA+ models with TLC"),
             "mutate": Subcommand(
-                "check.mutate", "find changes of a model that no property notices"
+                "check.mutate", "find changes of a specification that no property notices"
             ),
         },
         "test a backend, or any program that writes files": {

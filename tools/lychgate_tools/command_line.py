@@ -107,7 +107,7 @@ class Program:
         lines = [self.description]
         for heading, group in self.groups.items():
             lines += ["", f"{heading}:"]
-            lines += [f"  {name:<10} {command.summary}" for name, command in group.items()]
+            lines += [f"  {name:<13} {command.summary}" for name, command in group.items()]
         parser: argparse.ArgumentParser = _Parser(
             prog=self.name,
             usage=f"{self.name} COMMAND [--help] ...",

@@ -15,7 +15,7 @@ is asked to do, and each operation is called a word. The world is the directory 
     explorer       records a script, on files of the backend or of its server
     examination    judges the crash states of one recording
     causes         names the causes of the bad states, and the fsyncs that are missing
-    successor      kills one worker, lets another go on, and then crashes the host
+    successor      kills one worker, lets another go on, and then cuts the power
     kill_runner    kills the adapter before each of its system calls
     seccomp, listener, injector   count the calls of all threads, and fail or kill at one of them
     syscalls, ptrace, pause, schedule, schedule_runner   pause one worker while others go on

@@ -33,7 +33,8 @@ def apply(effects: Effects, call: Syscall) -> None:
         return
     handler = _HANDLERS.get(call.name)
     if handler is None and call.name.startswith("syscall_"):
-        return  # It is newer than strace. The comparison at the end shows if it changed a file.
+        # strace does not know this call. The comparison at the end shows if it changed a file.
+        return
     if handler is None:
         raise NotUnderstood(call, "an unknown call")
     try:

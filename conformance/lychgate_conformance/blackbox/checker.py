@@ -8,7 +8,7 @@ are sent ahead, and the outcome of each state is remembered, so that no state is
 `further` tests one state more closely, on a fresh copy: adding tasks must work, and a store that
 is opened again must show both the old and the new tasks.
 
-A host crash is followed by a reboot, so the adapter gets a new boot id if mounts are allowed here.
+A power cut is followed by a reboot, so the adapter gets a new boot id if mounts are allowed here.
 
 A store behind a connection has no crash states, so it is read in place. Its server may still be
 executing a request of a dead client. We therefore read until two readings agree.

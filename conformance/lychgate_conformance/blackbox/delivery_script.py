@@ -142,7 +142,7 @@ class QueueScriptHistory(ScriptHistory):
     """Judges the words of a queue.
 
     Every result is durable, even that of a read: an item that was shown stays, and one that was
-    shown as absent stays absent. So a kill and a host crash allow the same states.
+    shown as absent stays absent. So a kill and a power cut allow the same states.
     """
 
     stands: bool

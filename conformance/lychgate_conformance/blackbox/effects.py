@@ -50,7 +50,7 @@ class Effects:
         self.first_read: dict[int, int] = {}
         """Maps each file that was opened for reading to the length of the log at that time."""
         self.appended: set[int] = set()
-        """Files that were opened with O_APPEND."""
+        """These files were opened with O_APPEND."""
         self._real_link = functools.cache(_real_link)
 
     # --- paths --------------------------------------------------------------------------------
@@ -72,7 +72,7 @@ class Effects:
             if at is not None:
                 where = descriptor_of(call.args[at])
                 base = where.path or base
-                if where.number < 0:  # strace knows it also if somebody has renamed it.
+                if where.number < 0:  # strace knows this directory even after a rename.
                     place.directory = base
             found.append(self.resolve(os.path.join(base, path_of(call.args[arg])), follow))
         return found

@@ -56,7 +56,8 @@ _EMLINK = Errno("EMLINK", "the file has too many names")
 _EOPNOTSUPP = Errno("EOPNOTSUPP", "the file system does not support this call")
 _EXDEV = Errno("EXDEV", "the kernel does not copy between these files")
 
-_WRITE = (_ENOSPC, _EINTR, _EIO, _EDQUOT, _EROFS)  # Programs handle EINTR apart, so it is early.
+# Programs have separate code for EINTR, so that error is among the first to be tried.
+_WRITE = (_ENOSPC, _EINTR, _EIO, _EDQUOT, _EROFS)
 _READ = (_EIO, _EINTR)
 _NAME = (_EIO, _ENOSPC, _EACCES, _EROFS, _EDQUOT)
 _GONE = (_EIO, _EACCES, _EROFS)

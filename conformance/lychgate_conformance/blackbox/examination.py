@@ -24,7 +24,7 @@ from lychgate_conformance.crash.state import CrashState, crash_state_of
 from lychgate_conformance.crash.timeline import Timeline
 
 _BATCH = 48
-"""The number of crash states that are built before the store reads them."""
+"""This many crash states are built before the store reads them."""
 _STATES_PER_MOMENT = 3
 
 
@@ -33,13 +33,13 @@ class Bounds:
     """Says how much of a recording is tried, and under which file-system model."""
 
     states_max: int = 2000
-    """The number of crash states of one recording."""
+    """At most this many crash states of one recording are tried."""
     again_max: int = 400
-    """The number of crash states of a recovery, or of a run with a kill in it."""
+    """At most this many crash states of a recovery, or of a run with a kill in it, are tried."""
     further_max: int = 1000
-    """The number of states between two acknowledgements in which the store is also written to."""
+    """Between two acknowledgements, the suite also writes to the store in this many states."""
     failures_max: int = 2000
-    """The number of bad states after which the search for causes looks no further."""
+    """The search for causes ends after this many bad states."""
     seed: int = 0
     model: Model = PORTABLE
 
@@ -51,7 +51,7 @@ class Recorded:
     recording: Recording
     history: ScriptHistory
     events_of: Mapping[int, list[Event]] = field(default_factory=dict)
-    """The trace of each worker."""
+    """Maps each worker to its trace."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,11 +66,11 @@ class CrashFailure:
     acked: int
     outcome: Reading
     boot: int = 0
-    """The number of power cuts before the state was read: 0 after a kill, 2 after a recovery."""
+    """Counts the power cuts before this state: 0 after a kill, and 2 within a recovery."""
     start: CrashState | None = None
-    """For a crash within a recovery: the state that the first crash has left."""
+    """If the crash has hit a recovery, the first crash had left this state."""
     file_systems: tuple[str, ...] = ()
-    """The file-system models under which its cause was seen to do harm."""
+    """The cause of this failure was seen to do harm under these file-system models."""
 
     @property
     def host_crash(self) -> bool:
@@ -138,7 +138,7 @@ class Examination:
         self.moments = [at for at in self.replay.moments if self.history.acked(at) >= since]
         self.start: CrashState | None = None
         self.good: dict[object, tuple[CrashState, int]] = {}
-        """One good state of each kind that was seen, with its number of acknowledged words."""
+        """Keeps one good state of each kind, with its number of acknowledged words."""
         self._checker, self._time_left = checker, time_left
 
     def failures(self, timeline: Timeline, most: int, tally: CrashCounts) -> Iterator[CrashFailure]:

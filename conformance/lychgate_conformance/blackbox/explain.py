@@ -34,7 +34,7 @@ def explain(failure: CrashFailure) -> str:
     """Return the whole description of a failure."""
     for watcher in WATCHERS:
         watcher(failure)
-    what = "host crash" if failure.host_crash else "process kill"
+    what = "power cut" if failure.host_crash else "process kill"
     if failure.boot > 1:
         what += " during the recovery from an earlier one"
     lines = [

@@ -99,7 +99,7 @@ class FaultRunner:
     ) -> None:
         """Prepare the runs. `pool` starts the processes in which nothing fails.
 
-        With `records`, each run is recorded, so that host crashes can be simulated in it. With
+        With `records`, each run is recorded, so that power cuts can be simulated in it. With
         `other`, another process uses the store after each word, and therefore both before the
         injected error and right after it.
         """

@@ -9,7 +9,7 @@ These requirements are checked in this order:
   * One order of the calls explains all results. An error that says that nothing happened is true.
   * The same holds for what the next process finds. If this adapter has refused to go on, the store
     works for that process.
-  * The same holds for what a host crash leaves at any moment after the injected error. A failed
+  * The same holds for what a power cut leaves at any moment after the injected error. A failed
     sync has lost its data, until that data is written again.
 """
 
@@ -105,7 +105,7 @@ def failures(explorer: Explorer, setup: Setup, found: Faulted) -> Iterator[Fault
         elif found.recorded is not None:
             crashes = _crashes(explorer, found)
             for it in crashes.failures(crashes.timeline, crashes.bounds.states_max, explorer.tally):
-                yield FaultFailure(found, f"and then the host crashes: {problem(it)}", it)
+                yield FaultFailure(found, f"and then the power is cut: {problem(it)}", it)
     except TooMany as error:
         raise Inconclusive(f"{found.fault}: {error}") from error
 
@@ -171,7 +171,7 @@ def _liar(history: ScriptHistory) -> Answered | None:
 
 
 def _left(explorer: Explorer, found: Faulted, history: ScriptHistory) -> CrashFailure | None:
-    """Return what is wrong with the store that the run has left, without a host crash."""
+    """Return what is wrong with the store that the run has left, without a power cut."""
     checker = explorer.checker(found.script, 0)
     outcome = checker.outcome(found.left)
     acked = len(found.answered)

@@ -170,7 +170,7 @@ class Injector:
 
 
 def _read_for(tid: int, name: str, args: list[int], count: int) -> int:
-    """Make a read in place of another process, of at most `count` bytes. Return how many it got.
+    """Read at most `count` bytes on behalf of another process. Return how many it got.
 
     A listener cannot change the arguments of a call. So we read from a copy of the descriptor,
     which shares its offset, and put the bytes into the buffer of the caller.

@@ -31,7 +31,7 @@ _STOPS = frozenset(
     "write writev pwrite64 pwritev pwritev2".split()
 )
 _MORE_STOPS = {"munmap": (11, 215), "msync": (26, 227), "sync": (162, 81)}
-"""Their numbers on x86-64, and in the generic table of Linux."""
+"""Each of these calls has its number on x86-64, and its number in the generic table of Linux."""
 _MS_SYNC = 4
 _CHUNK_BYTES = 64 * BLOCK_BYTES
 

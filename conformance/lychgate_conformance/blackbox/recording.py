@@ -95,7 +95,7 @@ class Recording:
     first_read: dict[int, int] = field(default_factory=dict)
     """Maps each file that was opened for reading to the length of the log at that time."""
     appended: set[int] = field(default_factory=set)
-    """Files that were opened with O_APPEND."""
+    """These files were opened with O_APPEND."""
 
     def step_of(self, index: int) -> Step | None:
         """Return the call that a micro-op came from."""
@@ -263,7 +263,8 @@ def _in_order(events: Sequence[Event], mapped: Sequence[MappedEvent]) -> list[_H
     def place(event: _Happening) -> tuple[int, int]:
         if isinstance(event, (Gone, _Returned)):
             return event.left, 0
-        if isinstance(event, MappedEvent):  # It was seen while a call was held, and comes first.
+        # A write to a map was noticed while a call was held, so it comes before that call.
+        if isinstance(event, MappedEvent):
             if not event.held:  # It was seen after the run, so it came before the last exit.
                 return max(it.left for it in events), -1
             calls = begins[event.tid, event.held]

@@ -44,7 +44,8 @@ def listener(numbers: list[int]) -> int:
     program = struct.pack("HP", len(code), ctypes.addressof(text))
     libc = ctypes.CDLL(None, use_errno=True)
     libc.prctl(_NO_NEW_PRIVILEGES, 1, 0, 0, 0)
-    for flags in (_LISTENER | _ONLY_KILLS_INTERRUPT, _LISTENER):  # The first needs Linux 5.19.
+    # _ONLY_KILLS_INTERRUPT needs Linux 5.19, so the second attempt leaves that flag out.
+    for flags in (_LISTENER | _ONLY_KILLS_INTERRUPT, _LISTENER):
         found: int = libc.syscall(seccomp, _MODE_FILTER, flags, program)
         if found >= 0:
             return found

@@ -1,4 +1,4 @@
-"""Kills a worker during a call, lets another worker go on, and then crashes the host.
+"""Kills a worker during a call, lets another worker go on, and then cuts the power.
 
 The second worker sees what the first left in the cache, although that may not be on the disk. For
 example, it may fsync its own bytes in a file whose rename is not yet durable. A power cut then
@@ -32,7 +32,7 @@ def crashes_after_kills(
     after: Script,
     choose: Callable[[Sequence[Strike]], Iterable[Strike]] = list,
 ) -> Iterator[Examination]:
-    """Kill the first worker at each call of its last word, let the others go on, crash the host."""
+    """Kill the first worker at each call of its last word, let the others go on, cut the power."""
     places = last_places(explorer.run(before), str(explorer.base))
     missed = []
     for place in choose(places):

@@ -34,7 +34,7 @@ LEVELS = {
     2: "process kill at every call",
     3: "power cut, every crash state",
     4: "injected errors at every call",
-    5: "schedules, a worker stopped at every call",
+    5: "schedules, a worker paused at every call",
 }
 
 

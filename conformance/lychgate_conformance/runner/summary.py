@@ -78,7 +78,7 @@ class Bug:
     def __str__(self) -> str:
         ids = ", ".join(self.case_ids[:4])
         more = f" and {len(self.case_ids) - 4} more" if len(self.case_ids) > 4 else ""
-        example = self.example.removeprefix("process kill: ").removeprefix("host crash: ")
+        example = self.example.removeprefix("process kill: ").removeprefix("power cut: ")
         where = f"; on {', '.join(self.file_systems)}" if self.file_systems else ""
         return f"{self.guarantee}: {self.signature if self.cause else example}{where} ({ids}{more})"
 

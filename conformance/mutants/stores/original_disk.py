@@ -1,6 +1,6 @@
 """Rage's disk backend as it was published, with its bugs. It is a test subject for the suite.
 
-The dead-task store takes the steps of the design discussion in github.com/rage-rb/rage. The WAL
+The dead-letter store takes the steps of the design discussion in github.com/rage-rb/rage. The WAL
 behaves as the implementation did in December 2026. The suite must report each bug once, and must
 not fail the store for anything else. Comments that begin with "Bug" mark them.
 """

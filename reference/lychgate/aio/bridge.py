@@ -35,7 +35,7 @@ def blocking_backend(backend: AsyncBackend | Backend, threads: LoopThreads) -> B
 
 
 class Bridge:
-    """Has a blocking method for each method of a backend, and runs the latter on the event loop."""
+    """Lets a thread call an async backend: each call runs on the event loop, and blocks."""
 
     loop: asyncio.AbstractEventLoop
 

@@ -85,7 +85,7 @@ class Worker:
         self._stats = stats
         self._id = f"{clock.pid()}-{clock.random(8).hex()}"
         self._polling = threads.lock()  # The idle thread that holds this lock polls next.
-        self._state = threads.condition()  # It guards the following fields.
+        self._state = threads.condition()  # This lock guards the following fields.
         self._phase = Phase.STARTING
         # A slot is busy while it holds a claim or asks for one. At the start, all of them ask.
         self._busy = {Slot(self._id, number) for number in range(limits.concurrency)}

@@ -76,7 +76,7 @@ def task_id(number: int) -> str:
 
 
 def write_dead(directory: Path, records: int) -> Path:
-    """Write a dead-task file with this many records, and return its path."""
+    """Write a dead-letter file with this many records, and return its path."""
     directory.mkdir(exist_ok=True)
     path = directory / dead_data_name(PREFIX)
     body = (

@@ -18,7 +18,9 @@ EXAMPLE = """./dev chapters
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
-        "--all", action="store_true", help="record all evidence again, which takes some minutes"
+        "--all",
+        action="store_true",
+        help="run TLC and Hypothesis again for every switch, which takes some minutes",
     )
 
 

@@ -42,7 +42,13 @@ _COLUMNS = ("workload", "size", "calls", "verdict", "crash states", "processor s
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--steps", type=int, default=4, help="how many sizes to try (default: 4)")
+    parser.add_argument(
+        "--steps",
+        type=int,
+        default=4,
+        metavar="N",
+        help="try N sizes of each workload (default: 4)",
+    )
 
 
 def run(args: argparse.Namespace) -> int:

@@ -26,7 +26,8 @@ EXAMPLE = """./dev results --verify docs/results.md
 and stores that were not measured stay as they are. A bug in a store does not fail this command.
 
 exit codes:
-  0 done   1 the page is incomplete, or a mutant survives   2 a store is missing   4 usage"""
+  0 done   1 the page is incomplete, or a mutant survives
+  2 a store is missing   4 the command line is wrong"""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

@@ -43,6 +43,7 @@ _STORES = """## Does my queue lose tasks?
 Each package is judged by its own documentation. A result in **bold** contradicts that
 documentation. *Not promised* means that the documentation makes no promise about this event.
 *Not run* means that only the other setting of the package was tested for it.
+*Not tried* means that the suite has run no case of this kind on the package.
 """
 _READING = f"""- "Safe" means that a few cases found nothing. It is not a proof.
   The cases are {", ".join(CASES)}.

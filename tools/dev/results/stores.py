@@ -193,7 +193,7 @@ def _observation(result: Result) -> Observation:
     words = [it.strip() for it in lines[1:] if re.match(r"  \S", it)]
     history = words[: _end_of_history(lines)] if len(lines) > 1 else []
     hit = [it.removeprefix("hit under: ") for it in lines if it.startswith("hit under: ")]
-    what = _lasting(lines[0].removeprefix("host crash: "))
+    what = _lasting(lines[0].removeprefix("power cut: "))
     return Observation(
         result.case.id,
         result.case.title,

@@ -103,7 +103,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("--mutant", metavar="NAME", help="explore this mutant of the engine")
     parser.add_argument(
-        "--throughput", action="store_true", help="only measure the crash states checked a second"
+        "--throughput", action="store_true", help="only measure how fast crash states are checked"
     )
 
 

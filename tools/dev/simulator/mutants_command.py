@@ -52,7 +52,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         type=duration,
         default=0.0,
         metavar="DURATION",
-        help="with engine: search the whole campaign, without hints, this long for each mutant",
+        help="with engine: search all parts of `./dev explore` this long for each mutant, "
+        "and not only the run that is known to catch it",
     )
     parser.add_argument(
         "--seed", metavar="N", type=int, default=1, help="with --search: shuffle with this seed"

@@ -14,11 +14,12 @@ EXAMPLE = """lychgate expect reports/conform-disk.json --write known.json --reas
   lychgate expect reports/conform-disk.json --old known.json
 
 `lychgate conform … --report DIR` writes the report. With `--expect known.json`, later runs accept
-the failures in the list. This command keeps old reasons, and removes the cases that pass by now.
+the failures in the list. This command keeps old reasons, and removes the cases that now pass.
 Without --write, it only shows what would change.
 
 exit codes:
-  0 the list is up to date, or was written   1 the list and the report differ   4 wrong usage"""
+  0 the list is up to date, or was written   1 the list and the report differ
+  4 the command line is wrong"""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

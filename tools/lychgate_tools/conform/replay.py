@@ -38,7 +38,7 @@ own, read that command first: `--dry-run` prints it.
 
 exit codes:
   0 every case ended as in the report   1 a case ended differently
-  3 the adapter failed   4 wrong usage"""
+  3 the adapter failed   4 the command line is wrong"""
 
 _TROUBLE = ("fail", "harness error", "inconclusive")
 
@@ -47,8 +47,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "report",
         nargs="?",
-        help="a report of `lychgate conform` (a JSON file), or the text of a plan that `lychgate "
-        "explore` printed",
+        help="a report of `lychgate conform` (a JSON file), or a plan, which is the text that "
+        "`./dev explore` prints for one run of the simulator",
     )
     parser.add_argument(
         "--mutant", metavar="NAME", help="show the bug of this engine mutant, or run the plan on it"

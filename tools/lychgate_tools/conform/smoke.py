@@ -28,7 +28,7 @@ EXAMPLE = """lychgate smoke -- node my_adapter.mjs
 
 exit codes:
   0 all checks passed   1 the backend has a bug
-  3 the adapter breaks the protocol   4 wrong usage"""
+  3 the adapter breaks the protocol   4 the command line is wrong"""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

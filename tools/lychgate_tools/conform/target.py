@@ -30,7 +30,7 @@ from lychgate_tools.ui import ExitCode, Progress, UserError, nearest, unknown
 
 CODES = """exit codes:
   0 conformant   1 not conformant   2 inconclusive   3 the adapter or the suite failed
-  4 wrong usage"""
+  4 the command line is wrong"""
 _OTHER_BACKENDS = "package.module:factory, or -- COMMAND of an adapter"
 
 

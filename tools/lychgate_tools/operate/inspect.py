@@ -232,7 +232,7 @@ def _lines(path: Path, kind: str) -> Iterator[Row]:
                 yield Row(offset, length, "foreign line", f"{_LEFT_ALONE}: {shown(body)}", False)
             else:
                 detail = "its checksum is missing or wrong, so readers skip it"
-                yield Row(offset, length, "bad line", detail, False)
+                yield Row(offset, length, "damaged line", detail, False)
 
 
 def _line(body: bytes, kind: str) -> tuple[str, str] | None:

@@ -1,4 +1,4 @@
-"""Reads the lines of a WAL or a dead-task file with their offsets, so that damage can be shown."""
+"""Reads the lines of a WAL or a dead-letter file with their offsets, to show where damage is."""
 
 from __future__ import annotations
 

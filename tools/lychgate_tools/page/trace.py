@@ -13,18 +13,18 @@ from typing import Literal, NamedTuple
 
 
 class Piece(NamedTuple):
-    """A part of a file that is drawn as one box, such as a record or half a line."""
+    """Describes a part of a file that is drawn as one box, such as a record or half a line."""
 
     kind: Literal["record", "torn", "damaged", "data", "flag"]
     text: str
 
 
 Content = tuple[Piece, ...] | None
-"""The pieces of a file, or None if there is no file with that name."""
+"""The content of a file is its pieces, or None if there is no file with that name."""
 
 
 class Survivor(NamedTuple):
-    """One content that a power cut may leave of a file, and whether it breaks a guarantee."""
+    """Holds one content that a power cut may leave of a file, and whether it breaks a guarantee."""
 
     content: Content
     is_bad: bool = False
@@ -32,14 +32,14 @@ class Survivor(NamedTuple):
 
 @dataclass(frozen=True)
 class File:
-    """One file, as programs see it in the page cache, and as a power cut may leave it."""
+    """Describes one file, as programs see it in the page cache, and as a power cut may leave it."""
 
     name: str
     cache: Content
     disk: tuple[Survivor, ...]
     """A durable file has exactly one survivor. The tuple is empty if the source does not know."""
     note: str = ""
-    """What else a reader must know about the file, such as "locked by A"."""
+    """Says what else a reader must know about the file, such as "locked by A"."""
     matters: bool = True
     """A file that does not matter is hidden until the reader asks for it."""
     is_sample: bool = field(default=False, compare=False)
@@ -70,7 +70,7 @@ class Excerpt:
 
 
 class Difference(Enum):
-    """How a step of a broken run differs from the correct run."""
+    """Says how a step of a broken run differs from the correct run."""
 
     SAME = "same"
     MISSING = "missing"
@@ -82,14 +82,14 @@ class Difference(Enum):
 @dataclass(frozen=True)
 class Step:
     actor: str
-    """The worker that takes the step. It is empty for an event such as a power cut."""
+    """Names the worker that takes the step. It is empty for an event such as a power cut."""
     action: str
     sentence: str
     files: tuple[File, ...]
     excerpts: tuple[Excerpt, ...] = ()
     difference: Difference = Difference.SAME
     violation: str = ""
-    """A sentence that says which guarantee no longer holds after this step."""
+    """Says in one sentence which guarantee no longer holds after this step."""
     matters: bool = True
     """A step that does not matter is hidden until the reader asks for it."""
 
@@ -112,12 +112,12 @@ class Trace:
     title: str
     steps: tuple[Step, ...]
     broken: str = ""
-    """A sentence that says what was broken on purpose. It is empty for unmodified code."""
+    """Says in one sentence what was broken on purpose. It is empty for unmodified code."""
     verdict: str = ""
     command: str = ""
-    """The command line that produces this trace again."""
+    """This command line produces this trace again."""
     changes: tuple[Excerpt, ...] = ()
-    """The code that was broken on purpose. It is shown first if no step differs."""
+    """This code was broken on purpose. It is shown first if no step differs."""
 
     def numbers(self) -> list[int | None]:
         """Number the steps from 1. A missing step has no number, because nobody takes it."""

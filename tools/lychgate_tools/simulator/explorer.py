@@ -63,7 +63,7 @@ class ExplorerBounds:
     focus: frozenset[str] = frozenset()
     """If this is not empty, a thread is preempted or killed only before these steps."""
     second: str = "list,pending,add:z,list"
-    """What the first process does after a host crash, when `depth` is 2."""
+    """What the first process does after a power cut, when `depth` is 2."""
 
 
 @dataclass(slots=True)

@@ -58,7 +58,7 @@ class Kill:
         elif self.finding.kind == "parts-depend":
             what = "recovery as a whole"
         elif last.state is not None:
-            what = "host crash" if len(plan.phases) == 1 else "second host crash"
+            what = "power cut" if len(plan.phases) == 1 else "second power cut"
         else:
             what = "restart" if last.how == "kill" else "results and locks"
         return what if plan.fault is None else f"{what}, injected error"

@@ -30,7 +30,7 @@ OPEN_END = 1 << 60
 
 @dataclass(slots=True)
 class Change:
-    """One operation and what is known about it. `start` and `end` count events, not seconds."""
+    """Holds what is known about one operation. `start` and `end` count events, not seconds."""
 
     start: int
     end: int = OPEN_END
@@ -56,7 +56,7 @@ _FIELDS = attrgetter(*(field.name for field in fields(Change)))
 
 
 class StoreOracle:
-    """The calls of one run. Use `clone` to continue a run in two different ways."""
+    """Records the calls of one run. Use `clone` to continue a run in two different ways."""
 
     def __init__(self, dead: Sequence[Record], tasks: Sequence[Record], frequency: float) -> None:
         self.time = 0
@@ -75,7 +75,7 @@ class StoreOracle:
         """The time of the last power cut."""
         self.moved: dict[str, str] = {}  # This maps a retried dead task to its successor's id.
         self.possible: dict[bool, frozenset[tuple[Record, ...]]] = {}
-        """This caches what the store may hold, with and without binding reads."""
+        """Caches the results of `dead_history.possible`, for each value of its `binding`."""
 
     def clone(self) -> StoreOracle:
         other = StoreOracle((), (), self.frequency)
@@ -184,7 +184,7 @@ class StoreOracle:
         for found in (*self.removals.values(), *self.tasks.values()):
             yield from found
 
-    # --- the dead-task store ----------------------------------------------------------------------
+    # --- the dead-letter store --------------------------------------------------------------------
 
     def must_hold(self, key: str) -> bool:
         """Return True if a dead task must still exist, unless it was requeued."""

@@ -39,7 +39,7 @@ class Setting:
     second: str = "list,pending,add:z,list"
     """The steps of the first process between a power cut and a second one."""
     attempts: int = ATTEMPTS
-    """The number of attempts on the lock of the dead-task store before a call times out."""
+    """The number of attempts on the lock of the dead-letter store before a call times out."""
     rotate: int = ROTATE_NEVER
     """The size in bytes at which a WAL is rotated."""
     images_max: int = 50_000

@@ -21,7 +21,7 @@ from lychgate_tools.simulator.threads import must_wait
 from lychgate_tools.simulator.workload import WorkloadStep
 
 Trace = list[tuple[int, str, object]]
-"""The number of a process, what it has done, and the `Step` or the result that belongs to it."""
+"""Each entry has the number of a process, what it has done, and the `Step` or its result."""
 
 _PRIVATE = frozenset(
     ("CheckLock", "ReadFlag", "CloseLock", "OpenLive", "StatLive", "ReadTail", "CloseLive")
@@ -32,7 +32,7 @@ byte and no name, and they look only at what the caller has locked."""
 
 
 class _Port:
-    """The port of one process. It stops the calling thread, and notes each call and its result."""
+    """Stops the calling thread before a system call, and notes each call and its result."""
 
     def __init__(self, process: SimulatedProcess) -> None:
         self._process = process
@@ -44,7 +44,7 @@ class _Port:
 
 
 class SimulatedProcess:
-    """One process and its backend."""
+    """Simulates one process with its backend."""
 
     def __init__(self, number: int, fs: SimFs, trace: Trace) -> None:
         self.number = number
@@ -53,16 +53,16 @@ class SimulatedProcess:
         self._trace = trace
         self.backend: Disk | None = None
         self.running: SimulatedThread | None = None
-        """The thread that ran last."""
+        """This thread ran last."""
         self.is_open = False
         self.alive = True
         self.history = 0
         self.owned: set[str] = set()
-        """The tasks that this process has added since it opened the store."""
+        """The process has added these tasks since it opened the store."""
         self.shown: frozenset[str] = frozenset()
-        """The tasks that its last call of `pending_tasks` returned."""
+        """The last call of `pending_tasks` returned these tasks."""
         self.opened = 0
-        """The oracle's time at which it opened the store."""
+        """The process opened the store at this time of the oracle's clock."""
 
     def open(self, frequency: float) -> None:
         self.backend = open_disk(self._port, frequency)
@@ -100,7 +100,7 @@ class SimulatedProcess:
 
 
 class SimulatedThread:
-    """One thread of a worker."""
+    """Simulates one thread of a worker."""
 
     def __init__(
         self, number: int, worker: SimulatedProcess, steps: list[tuple[int, WorkloadStep]]
@@ -113,7 +113,7 @@ class SimulatedThread:
         self.change: Change | None = None
         self.stepped: SteppedThread | None = None  # It makes the call that is under way.
         self.step: Step | None = None
-        """The system call before which it has stopped, or None while it waits for a thread."""
+        """The thread has stopped before this call. It is None during a wait for another thread."""
         self.parked = False
         self.naps = 0  # It has slept this often since a lock was released or a call ended.
         self.turns = 0  # It was scheduled this often.

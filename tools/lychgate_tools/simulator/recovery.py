@@ -5,7 +5,7 @@ killed, and a second process must see the same, because recovery must be idempot
 is the one in the lock file, the recovery follows a kill and not a power cut.
 
 The outcome depends only on the boot id, the file names, and the files that recovery read, so those
-are the key of the cache. The dead-task file and the WALs are never read together, so they are
+are the key of the cache. The dead-letter file and the WALs are never read together, so they are
 recovered separately. To check that assumption, the first crash states and every hundredth after
 them are also recovered as a whole.
 """

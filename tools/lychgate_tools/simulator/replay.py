@@ -109,7 +109,7 @@ class Playback:
             self._say("      all processes end; another one opens the store")
         else:
             phase = RunPhase(tuple(self.taken), state.digest()[:16])
-            self._say(f"      the host crashes and leaves state {phase.state}:")
+            self._say(f"      the power is cut and leaves state {phase.state}:")
             for path, content in zip(state.paths, state.contents, strict=True):
                 self._say(f"        {path}: {content!r}")
         self.plan, self.taken = self.plan.then(phase), []

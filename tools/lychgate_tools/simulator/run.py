@@ -311,7 +311,7 @@ class SimulatedRun:
                 raise Violated(f"lock-left-taken: by worker {worker.number}")
 
     def holds_store_lock(self, worker: SimulatedProcess) -> bool:
-        """Return True if the worker holds the lock of the dead-task store."""
+        """Return True if the worker holds the lock of the dead-letter store."""
         node = self.machine.look_up(f"/{LOCK}") if self.machine.has_dir(PATH) else None
         return node is not None and worker.fs.has(self.machine.locks.get(node.number))
 

@@ -108,12 +108,12 @@ def _damaged(data: bytes) -> bytes:
 
 
 def _at_an_edge(data: bytes) -> bytes:
-    """Put a bad line first, so that the next appended line crosses the edge of a block."""
+    """Put a damaged line first, so that the next appended line crosses the edge of a block."""
     return b"%b\n%b" % (b"x" * (BLOCK_BYTES - _LEFT_BYTES - len(data) - 1), data)
 
 
 def _aligned(data: bytes) -> bytes:
-    """Put a bad line first, so that the next appended line ends at a 512-byte boundary.
+    """Put a damaged line first, so that the next appended line ends at a 512-byte boundary.
 
     A failed fsync may then lose exactly that line, including its newline (W9).
     """
@@ -137,7 +137,7 @@ def part_is_wal(path: str) -> bool:
 
 
 def _hiding(start: Start) -> Start:
-    """Hide whole lines past the end of the dead-task file and the WAL, as a crash may (D29).
+    """Hide whole lines past the end of the dead-letter file and the WAL, as a crash may (D29).
 
     Their records were never acknowledged, so none of them may appear.
     """

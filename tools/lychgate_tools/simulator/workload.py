@@ -7,7 +7,7 @@
 `start` names the files that exist at first (`starts.py`), and `frequency` is `fsync_frequency`.
 These are the steps. The text after a `:` is a task id.
 
-    add remove list find         call the dead-task store
+    add remove list find         call the dead-letter store
     task done pending sync tick  call the WAL
     giveup                       moves a task to the dead tasks, as `core/handoff.py` does (U3)
     retry                        finds a dead task, adds its successor, syncs, and removes it (U4)

@@ -44,7 +44,7 @@ from lychgate_tools.tlc.toolchain import Toolchain, environment
 
 @dataclass(frozen=True)
 class TlcTask:
-    """The input and the limits of one run. `config` is the text of the configuration."""
+    """Holds the input and the limits of one run. `config` is the text of the configuration."""
 
     modules: Mapping[str, str]  # module name -> source
     root: str
@@ -195,7 +195,7 @@ class Runner:
 
 @dataclass(frozen=True)
 class _Java:
-    """A running Java process, the file with its standard error, and whether its time ran out."""
+    """Holds a Java process, the file with its standard error, and whether its time ran out."""
 
     child: subprocess.Popen[str]
     stderr: Path

@@ -39,7 +39,7 @@ _INT_MAX = 2**63 - 1
 
 
 class SqlDeadLetters:
-    """The dead-task table of one database."""
+    """Gives access to the table of dead tasks in one database."""
 
     def __init__(self, url: str) -> None:
         self._url = url

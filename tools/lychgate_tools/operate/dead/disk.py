@@ -58,7 +58,7 @@ _NO_LOCK = frozenset({errno.EROFS, errno.EACCES, errno.EPERM})
 
 
 class DiskDeadLetters:
-    """The dead-task store of one path and prefix."""
+    """Gives access to the dead-letter store of one path and prefix."""
 
     def __init__(self, path: str, prefix: str) -> None:
         require_directory(path)
@@ -178,6 +178,6 @@ def _lines(snapshot: Snapshot | None) -> Iterator[Line]:
 
 def _wrong(body: bytes | None) -> str | None:
     if body is None:
-        return "bad line: its checksum does not match its content"
+        return "damaged line: its checksum does not match its content"
     dead = parse_dead(AS_STORED, body)
     return f"foreign line: {NOT_A_DEAD_TASK}" if dead is None else problem_of(dead)

@@ -32,7 +32,7 @@ NOT_A_DEAD_TASK = "this version of lychgate cannot read it as a dead task"
 
 @dataclass(frozen=True, slots=True)
 class Json:
-    """A context that is valid JSON, as its bytes."""
+    """Holds the bytes of a context that is valid JSON."""
 
     data: bytes
 
@@ -41,7 +41,7 @@ class Json:
 
 
 class _AsStored:
-    """A codec that keeps JSON as its bytes, so that a record is written back unchanged."""
+    """This codec keeps JSON as its bytes, so that a record is written back unchanged."""
 
     name = JSON.name
 
@@ -59,7 +59,7 @@ AS_STORED = _AsStored()
 
 
 class Ref(NamedTuple):
-    """The digest of a record, and where it was read: a byte offset and a length, or a row."""
+    """Holds the digest of a record, and where it was read: a byte offset and a length, or a row."""
 
     digest: bytes
     place: int
@@ -67,14 +67,14 @@ class Ref(NamedTuple):
 
 
 class DeadRecord(NamedTuple):
-    """A dead task, and the reference to its record."""
+    """Holds a dead task, and the reference to its record."""
 
     dead: DeadTask
     ref: Ref
 
 
 class BadRecord(NamedTuple):
-    """A damaged record that `verify` found in a file or a table."""
+    """Describes a damaged record that `verify` found in a file or a table."""
 
     where: str
     offset: int
@@ -83,13 +83,13 @@ class BadRecord(NamedTuple):
 
 
 class DeadLetters(Protocol):
-    """The dead tasks of one backend, as the actions of `lychgate dead` use them."""
+    """Gives the actions of `lychgate dead` access to the dead tasks of one backend."""
 
     shown: str
     pasted: str
-    """The store as a command line names it, quoted and without secrets."""
+    """Names the store for a command line, with quotes and without secrets."""
     damaged: int
-    """The number of damaged lines or rows that the last call of `records` skipped."""
+    """Counts the damaged lines or rows that the last call of `records` skipped."""
 
     def records(self) -> Iterator[DeadRecord]:
         """Yield the records that exist now, in the order in which they were stored."""

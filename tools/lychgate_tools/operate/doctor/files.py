@@ -132,8 +132,8 @@ def _describe_flag(path: str) -> str:
     if flag.split() == [b"clean", boot.encode("ascii")]:
         return "the last change is finished and durable"
     if flag.startswith(b"clean "):
-        return "the host has restarted, so the next change first copies the dead-task file"
-    return "a change was left unfinished, so the next change first copies the dead-task file"
+        return "the host has restarted, so the next change first copies the dead-letter file"
+    return "a change was left unfinished, so the next change first copies the dead-letter file"
 
 
 def _locked_inodes() -> frozenset[int] | None:

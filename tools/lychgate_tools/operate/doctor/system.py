@@ -182,5 +182,5 @@ def _boot_id() -> Check:
         known = False
     if known:
         return Check("boot id", OK, "it is readable, so a worker can tell that the host restarted")
-    text = "there is none, so the dead-task file is copied whenever a different process changes it"
+    text = "there is none, so the dead-letter file is copied whenever another process changes it"
     return Check("boot id", WARNING, text, "none is needed, because this costs only time")
