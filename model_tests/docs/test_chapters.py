@@ -14,6 +14,7 @@ import pytest
 from dev.chapters import evidence, excerpts, markdown, traces
 from dev.chapters.chapter import CORE, ROOT, Chapter, Switch, chapters, switches
 from lychgate_conformance import Options, Verdict, load_target, run
+from lychgate_conformance.mutants.patch import Edit
 from lychgate_tools.check import manifest
 from lychgate_tools.check.spec_dir import own_spec
 from lychgate_tools.page.from_dead_letter import MODULE_PATH
@@ -55,6 +56,54 @@ def test_a_story_that_the_specification_forbids_is_an_error() -> None:
     task = evidence.story(replace(chapter, steps=both_lock), excerpts.source(MODULE_PATH))
     with pytest.raises(UserError, match="TLC could not follow"):
         evidence.run_tlc(task)
+
+
+def test_indentation_makes_evidence_outdated_but_a_comment_does_not() -> None:
+    """The column of a conjunct decides to which list it belongs."""
+
+    def digest(module: str) -> str:
+        return evidence._digest(evidence.story(chapters()[0], module))
+
+    module = "A == \\/ /\\ x\n        /\\ y\n"
+    assert digest(module) == digest(f"\\* A comment.\n{module}")
+    assert digest(module) != digest(module.replace("\n   ", "\n"))
+
+
+@pytest.mark.parametrize(
+    ("entry", "reason"),
+    [
+        ("lock.py renamed", "0 functions named renamed"),
+        ("dead_letters.py __init__", "2 functions named __init__"),
+        ("dead_letters.py remove", "no line of remove belongs to Write"),
+    ],
+)
+def test_an_excerpt_that_no_longer_fits_says_why(entry: str, reason: str) -> None:
+    with pytest.raises(UserError, match=f"{entry}.*{reason}.*chapters/text"):
+        excerpts.function(entry, "Write")
+
+
+def test_a_patch_that_no_longer_fits_names_its_switch() -> None:
+    switch = switches()["without-fsync"]
+    mutant = replace(switch.mutant, edits=(Edit("", "a line that is gone", ""),))
+    with pytest.raises(UserError, match="switch without-fsync no longer fits .*dead_letters.py"):
+        excerpts.gap(replace(switch, mutant=mutant))
+
+
+@pytest.mark.parametrize("chapter", chapters(), ids=lambda it: it.name)
+def test_the_sentences_use_only_names_that_exist(chapter: Chapter) -> None:
+    """People write the sentences, so a rename in the core or in the model does not reach them."""
+    paths = [*(ROOT / CORE).glob("*.py"), *ROOT.glob("spec/DeadLetter*.tla")]
+    source = " ".join(it.read_text("utf-8") for it in (*paths, ROOT / "spec/manifest.toml"))
+    sentences = [chapter.before, chapter.after, chapter.exercise.task, chapter.exercise.solution]
+    sentences += [step.sentence for step in chapter.steps]
+    names = re.findall(r'`"?(\w+)"?`', " ".join(sentences))
+    assert set(names) <= set(re.findall(r"\w+", source))
+
+
+@pytest.mark.parametrize("chapter", chapters(), ids=lambda it: it.name)
+def test_every_step_shows_its_action(chapter: Chapter) -> None:
+    for step in traces.story(chapter).steps:
+        assert step.excerpts[0].lines[0].startswith(f"{step.action}(")
 
 
 def test_every_step_of_the_programs_is_shown_with_its_code_and_a_switch() -> None:

@@ -11,6 +11,7 @@ from typing import Any
 
 from lychgate_conformance.mutants import Mutant, every_mutant
 from lychgate_conformance.mutants.patch import Edit
+from lychgate_tools.ui import ExitCode, UserError, named
 
 ROOT = Path(__file__).parents[3]
 CORE = "reference/lychgate/core"
@@ -39,6 +40,17 @@ class Switch:
     @property
     def path(self) -> str:
         return self.mutant.path.removeprefix("../")
+
+    def source(self) -> str:
+        """Return the text of the broken module. Raise `UserError` if the patch no longer fits."""
+        try:
+            return self.mutant.source()
+        except LookupError as error:
+            raise UserError(
+                f"the patch of the switch {self.name} no longer fits {self.path}: {error}. "
+                f"Correct its edits in switches.toml, or else the mutant {self.name}.",
+                ExitCode.SHORT,
+            ) from error
 
 
 @dataclass(frozen=True)
@@ -118,7 +130,7 @@ def switches() -> dict[str, Switch]:
         if "edits" in fields:
             edits = tuple(Edit("", old, new) for old, new in fields.pop("edits"))
             mutants[name] = Mutant(name, "", (), f"../{CORE}/{fields.pop('file')}", edits=edits)
-        found[name] = Switch(name, mutant=mutants[name], **fields)
+        found[name] = Switch(name, mutant=named("mutant", name, mutants), **fields)
     return found
 
 

@@ -105,9 +105,10 @@ def story(chapter: Chapter, module: str) -> TlcTask:
 
 
 def _digest(task: TlcTask) -> str:
-    """Return a digest of what TLC reads. Comments and white space do not count."""
+    """Return a digest of what TLC reads. Comments do not count, but indentation has a meaning."""
     text = without_comments("\n".join([*task.modules.values(), task.config]))
-    return hashlib.sha256(" ".join(text.split()).encode()).hexdigest()[:16]
+    lines = [line.rstrip() for line in text.splitlines() if line.strip()]
+    return hashlib.sha256("\n".join(lines).encode()).hexdigest()[:16]
 
 
 def run_tlc(task: TlcTask) -> Entry:
@@ -192,7 +193,7 @@ def _broken_core(switch: Switch) -> Iterator[None]:
     """Give the functions of the core the code that they have in the broken module."""
     module = import_module(f"lychgate.core.{Path(switch.path).stem}")
     broken: dict[str, Any] = {"__name__": module.__name__}
-    exec(compile(switch.mutant.source(), switch.path, "exec"), broken)
+    exec(compile(switch.source(), switch.path, "exec"), broken)
     real = dict(_functions(vars(module), module.__name__))
     with ExitStack() as stack:
         for name, function in _functions(broken, module.__name__):

@@ -8,6 +8,7 @@ from dataclasses import replace
 from dev.chapters.chapter import CORE, ROOT, Switch
 from lychgate_tools.page import sources
 from lychgate_tools.page.trace import Excerpt
+from lychgate_tools.ui import ExitCode, UserError
 
 
 def source(path: str) -> str:
@@ -21,17 +22,29 @@ def function(entry: str, step: str) -> Excerpt:
     """
     file, name, *text = entry.split(maxsplit=2)
     path = f"{CORE}/{file}"
-    whole = dict(sources.functions(path, source(path)))[name]
+    found = [it for its_name, it in sources.functions(path, source(path)) if its_name == name]
+    if len(found) != 1:
+        raise _does_not_fit(entry, f"{path} has {len(found)} functions named {name}")
+    [whole] = found
     pattern = re.escape(text[0]) if text else rf"  # (\w+, )*{step}(, \w+)*$"
     marked = {at for at, line in enumerate(whole.lines, whole.first) if re.search(pattern, line)}
-    assert marked, f"no line of {entry} belongs to {step}"
+    if not marked:
+        raise _does_not_fit(entry, f"no line of {name} belongs to {step}")
     return replace(whole, marked=frozenset(marked))
+
+
+def _does_not_fit(entry: str, reason: str) -> UserError:
+    return UserError(
+        f"the excerpt {entry!r} no longer fits, because {reason}. "
+        "Correct it in tools/dev/chapters/text.",
+        ExitCode.SHORT,
+    )
 
 
 def gap(switch: Switch) -> list[Excerpt]:
     """Return each function that a switch changes, with the lines that it removes and adds."""
     correct = dict(sources.functions(switch.path, source(switch.path)))
-    broken = dict(sources.functions(switch.path, switch.mutant.source()))
+    broken = dict(sources.functions(switch.path, switch.source()))
     return [
         sources.changed(correct[name], [line for line in broken[name].lines if line.strip()])
         for name in correct
