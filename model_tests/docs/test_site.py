@@ -189,7 +189,7 @@ def test_each_switch_of_a_chapter(chapter: Chapter, site: Path, browser: Browser
     panel = f"{stepper}.querySelector(':scope > .panels > .current')"
     for step in chapter.steps:
         correct = browser.js(f"{panel}.innerText")
-        assert step.sentence in correct and f"{step.name}(" in correct
+        assert step.sentence.replace("`", "") in correct and f"{step.name}(" in correct
         assert "Hypothesis" not in correct
         if step.switch:
             switch, flip = switches()[step.switch], f"{panel}.querySelector('.switch > label')"
