@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 import json
 import sys
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -42,7 +43,7 @@ def test_a_mistake_can_end_badly_and_its_correction_cannot(lesson: Lesson) -> No
 def test_the_question_is_the_same_whatever_the_correction_is(lesson: Lesson) -> None:
     """What comes before the guess does not depend on the missing calls, or on what is wrong."""
     calls = tuple(call._replace(difference=Difference.SAME, why="") for call in lesson.program())
-    innocent = Lesson(**{**vars(lesson), "calls": calls, "rule": ""})
+    innocent = replace(lesson, calls=calls, rule="")
     assert render.question(innocent, 80) == render.question(lesson, 80)
     before, _, _ = render.as_html(lesson).partition("<details")
     assert before == render.as_html(innocent).partition("<details")[0]
@@ -62,7 +63,7 @@ def test_real_files_end_as_the_simulator_says(lesson: Lesson, tmp_path: Path) ->
 def test_a_real_lock_is_refused_to_the_corrected_program(tmp_path: Path) -> None:
     lesson = LESSONS["fork-with-a-lock"]
     calls = tuple(it._replace(difference=Difference.SAME) for it in lesson.program(True))
-    corrected = Lesson(**{**vars(lesson), "calls": calls})
+    corrected = replace(lesson, calls=calls)
     assert list(real_files.run(corrected, tmp_path))[-1] == "B: lock (refused)"
 
 

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from dev.chapters.chapter import chapters
 from lychgate_tools.cli import main
 from lychgate_tools.play.game import END, Game
 from lychgate_tools.play.puzzles import PUZZLES, moments
@@ -130,6 +131,10 @@ def test_a_puzzle_is_won_by_its_solution_and_explains_itself_only_then(
     for secret in ("on purpose", puzzle.explanation, "our change"):
         assert secret in after and secret not in before
     assert "BROKEN" not in before and "✗" not in before
+
+
+def test_each_puzzle_leads_to_a_chapter_that_exists() -> None:
+    assert {it.chapter for it in PUZZLES} <= {f"{it.name}.md" for it in chapters()}
 
 
 def test_a_step_shows_the_cache_and_what_a_power_cut_may_leave(

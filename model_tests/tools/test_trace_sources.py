@@ -61,16 +61,12 @@ def test_a_mutant_is_drawn_as_its_difference_from_the_engine(
     assert find_mutant(mutant).about in trace.broken and trace.steps[-1].violation
     shown = {file.name for step in trace.steps for file in step.files if file.matters}
     assert shown and all("dead_tasks-" in name for name in shown)
-    places = [
-        number in code.removed
-        for step in trace.steps
-        for code in step.excerpts
-        for number, text in enumerate(code.lines, code.first)
-        if line in text
-        and code.path == trace.changes[0].path
-        and number in trace.changes[0].removed
-    ]
-    assert places and all(places), "no step shows the line as if it had run"
+    change = trace.changes[0]
+    gaps = {n for n, text in enumerate(change.lines, change.first) if line in text} & change.removed
+    excerpts = [it for step in trace.steps for it in step.excerpts if it.path == change.path]
+    around = [(n, it) for n in gaps for it in excerpts if it.first <= n < it.first + len(it.lines)]
+    assert around, "some step shows the place of the line that the mutant lacks"
+    assert all(n in it.removed for n, it in around), "no step shows that line as if it had run"
 
 
 def test_the_marked_line_of_a_changed_function_makes_the_call() -> None:

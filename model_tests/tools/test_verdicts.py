@@ -42,8 +42,14 @@ def sentences(reports: Reports, row: int, column: int) -> str:
 
 def _passed_model(model: manifest.TlcModel) -> dict[str, Any]:
     return {
-        **{"name": model.name, "expect": model.expect, "verdict": model.expect, "detail": ""},
-        **{"distinct": model.distinct, "problems": [], "trace": [], "conditions_not_judged": []},
+        "name": model.name,
+        "expect": model.expect,
+        "verdict": model.expect,
+        "detail": "",
+        "distinct": model.distinct,
+        "problems": [],
+        "trace": [],
+        "conditions_not_judged": [],
         "conditions_reached": list(cfg.parse(own_spec().config(model.config)).checked),
     }
 
@@ -93,9 +99,8 @@ def test_a_run_chooses_everything_that_the_verdicts_need() -> None:
 
 def test_each_cell_counts_only_what_belongs_to_its_protocol() -> None:
     append = judge.rows(passing())[2]
-    assert list(map(str, append.verdicts)) == [
-        *("passed: 3 models", "passed: 4 edges", "passed: 2 cases")
-    ]
+    cells = [str(verdict) for verdict in append.verdicts]
+    assert cells == ["passed: 3 models", "passed: 4 edges", "passed: 2 cases"]
     assert "4 of 20 edges of `Write` and `Fsync`" in sentences(passing(), 2, MACHINE)
 
 
@@ -207,10 +212,10 @@ def test_the_page_says_what_was_left_out(tmp_path: Path) -> None:
 
 
 def test_the_page_shows_the_evidence_of_failures_as_text(tmp_path: Path) -> None:
-    reports = with_case("L3-DLQ-001", verdict="fail", message="<a> is lost\n<b> too", replay="<c>")
-    html = rendered(reports._replace(machine={"failure": "<d> differs"}), tmp_path)
-    for letter in "abcd":
-        assert f"&lt;{letter}&gt;" in html and f"<{letter}> " not in html
+    reports = with_case("L3-DLQ-001", verdict="fail", message="<w> is lost\n<x> too", replay="<y>")
+    html = rendered(reports._replace(machine={"failure": "<z> differs"}), tmp_path)
+    for letter in "wxyz":
+        assert f"&lt;{letter}&gt;" in html and f"<{letter}>" not in html
 
 
 @pytest.mark.parametrize("protocol", PROTOCOLS, ids=lambda it: it.chapter)

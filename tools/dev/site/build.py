@@ -249,7 +249,7 @@ _DOORS = f"""<p class="doors">
 Step through the five protocols, and leave a step out.</a>
 <a href="{FRONT_DOOR}"><strong>Can you save a file?</strong>
 Cut the power, and see what is left.</a>
-<a href="{learn.LESSONS}"><strong>Lessons</strong> Find the mistake in a small program.</a>
+<a href="{learn.LESSON_LIST}"><strong>Lessons</strong> Find the mistake in a small program.</a>
 <a href="guarantees.html"><strong>Your file system</strong>
 See what ext4, XFS and Btrfs guarantee.</a></p>"""
 """The first page begins with these links, most of which lead to pages that only the site has."""
@@ -282,10 +282,6 @@ _CONTENTS_MAX = 16
 
 def _article(page: Page, ordered: Sequence[Page]) -> str:
     """Return a page with the list of its sections above it, and links to its neighbours below."""
-    inner = [section for section in page.sections if section.level == 2]
-    contents = "".join(
-        f'<li><a href="#{escape(it.anchor)}">{escape(it.title)}</a></li>' for it in inner
-    )
     at = ordered.index(page)
     around = []
     if at > 0:
@@ -294,15 +290,23 @@ def _article(page: Page, ordered: Sequence[Page]) -> str:
     if at + 1 < len(ordered):
         after = ordered[at + 1]
         around.append(f'<a rel="next" href="{after.name}">{_title(after)} →</a>')
+    head, end, rest = page.body.partition("</h1>")
+    contents = _DOORS if page.source == "README.md" else _contents(page)
+    body = f"{head}{end}\n{contents}{rest}" if contents else page.body
+    return f"{body}\n<nav class=around>{''.join(around)}</nav>"
+
+
+def _contents(page: Page) -> str:
+    """Return the list of a page's sections. A short page and a chapter have none."""
+    inner = [section for section in page.sections if section.level == 2]
+    if len(inner) <= 2 or page.source.startswith(markdown.FOLDER):
+        return ""
+    items = "".join(
+        f'<li><a href="#{escape(it.anchor)}">{escape(it.title)}</a></li>' for it in inner
+    )
     shown = " open" if len(inner) <= _CONTENTS_MAX else ""
     title = "<summary>On this page</summary>"
-    toc = f"<details class=contents{shown}>{title}<ul>{contents}</ul></details>"
-    head, end, rest = page.body.partition("</h1>")
-    if page.source == "README.md":
-        toc = _DOORS
-    is_long = len(inner) > 2 and not page.source.startswith(markdown.FOLDER)
-    body = f"{head}{end}\n{toc}{rest}" if is_long or toc is _DOORS else page.body
-    return f"{body}\n<nav class=around>{''.join(around)}</nav>"
+    return f"<details class=contents{shown}>{title}<ul>{items}</ul></details>"
 
 
 def _title(page: Page) -> str:

@@ -16,13 +16,12 @@ from dev.litmus.handbook import GROUPS, Expectation, portable
 from dev.litmus.page import read, seen
 from lychgate_tools.litmus.programs import LITMUS
 from lychgate_tools.page.lessons import render
-from lychgate_tools.page.lessons.lesson import LESSONS as _LESSONS_BY_NAME
-from lychgate_tools.page.lessons.lesson import Lesson, in_words
+from lychgate_tools.page.lessons.lesson import LESSONS, Lesson, in_words
 
 FRONT_DOOR = "save-a-file.html"
 """A learner begins with this page, because it explains both fsyncs without any theory."""
-LESSONS = "lessons.html"
-_COURSE = list(_LESSONS_BY_NAME.values())
+LESSON_LIST = "lessons.html"
+_COURSE = list(LESSONS.values())
 _SYSTEMS = {"ext4": "ext4", "xfs": "XFS", "btrfs": "Btrfs"}
 _EVERYWHERE = "any POSIX file system"
 
@@ -69,7 +68,7 @@ why. Begin with <a href="{FRONT_DOOR}">Can you save a file?</a></p>
 <p>In the game <code>lychgate play</code>, you have one power cut, and you win if it loses a
 record.</p>"""
     text = "questions about crashes, power cuts, file locks and lost data, with programs to try"
-    return Page("", LESSONS, "Lessons", body, [Section("", "Lessons", 1, [text])], "Learn")
+    return Page("", LESSON_LIST, "Lessons", body, [Section("", "Lessons", 1, [text])], "Learn")
 
 
 def lesson_pages() -> list[Page]:
@@ -85,7 +84,7 @@ def _lesson(lesson: Lesson, following: Lesson | None) -> Page:
     forward = _link(following, " →") if following else ""
     body = f"""<style>{render.STYLE}</style>
 {render.as_html(lesson)}
-<nav class="around"><a href="{LESSONS}">← All lessons</a>{forward}</nav>
+<nav class="around"><a href="{LESSON_LIST}">← All lessons</a>{forward}</nav>
 <script>{render.SCRIPT}</script>"""
     text = [lesson.story, lesson.question, lesson.rule, *(call.why for call in lesson.calls)]
     sections = [Section("", lesson.title, 1, text)]

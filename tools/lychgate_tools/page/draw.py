@@ -112,8 +112,8 @@ def _name(step: Step) -> str:
 
 def _button(step: Step, number: int | None, is_current: bool) -> str:
     current = ' aria-current="step"' if is_current else ""
-    suffix = " <small>extra</small>" * (step.difference is Difference.EXTRA)
-    suffix += " ✗" * bool(step.violation)
+    suffix = " <small>extra</small>" if step.difference is Difference.EXTRA else ""
+    suffix += " ✗" if step.violation else ""
     label = f"<small>{number or 'missing'}</small> {_name(step)}{suffix}"
     return f'<li class="{_classes(step)}"><button type="button"{current}>{label}</button></li>'
 

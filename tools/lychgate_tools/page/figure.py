@@ -62,7 +62,7 @@ def describe(files: Iterable[File]) -> str:
         sentences.append(f"{file.name_and_note} in the cache: {in_words(file.cache)}.")
         if file.disk:
             left = "; or ".join(_survivor_in_words(survivor) for survivor in file.disk)
-            left += "; or others" * file.is_sample
+            left += "; or others" if file.is_sample else ""
             sentences.append(f"{disk_label(file).capitalize()}: {left}.")
     return " ".join(sentences)
 
@@ -128,7 +128,8 @@ def _row(label: str, survivors: Sequence[Survivor], has_more: bool = False) -> _
     room = _WIDTH - 2 * _MARGIN - _LABEL_WIDTH
     word = _Shape(14, _BOX_HEIGHT, _text("label", 0, 17, "or"))
     shapes = [shape for survivor in survivors for shape in (word, _tray(survivor, room))]
-    shapes += [_Shape(56, 26, _text("label", 0, 17, "or others"))] * has_more
+    if has_more:
+        shapes.append(_Shape(56, 26, _text("label", 0, 17, "or others")))
     trays = _flow(shapes[1:], room, gap=5)
     lines = textwrap.wrap(label, 12)
     top = 23 if len(lines) == 1 else 17
@@ -145,7 +146,8 @@ def _tray(survivor: Survivor, room: int) -> _Shape:
         boxes.append(_Shape(14, _BOX_HEIGHT, '<path class="cross" d="M2 6l8 8m0-8l-8 8"/>'))
     inner = _flow(boxes, room - 2 * _GAP, _GAP)
     width, height = inner.width + 2 * _GAP, inner.height + 2 * _GAP
-    kind = "tray" + " absent" * (survivor.content is None) + " lost" * survivor.is_bad
+    kind = "tray absent" if survivor.content is None else "tray"
+    kind += " lost" if survivor.is_bad else ""
     outline = f'<rect class="{kind}" width="{width}" height="{height}" rx="5"/>'
     return _Shape(width, height, outline + _moved(inner, _GAP, _GAP))
 
@@ -187,7 +189,11 @@ def _text(kind: str, x: int, y: int, text: str) -> str:
 
 def _own_style() -> str:
     """Return the style of a picture, with those colours of the pages that it uses."""
-    colours = frame.style().partition("* {")[0]
-    colours = re.sub(r"(--[\w-]+):[^;]*;", lambda it: it[0] * (f"({it[1]})" in STYLE), colours)
+
+    def if_used(declaration: re.Match[str]) -> str:
+        return declaration[0] if f"var({declaration[1]})" in STYLE else ""
+
+    # The shared style sheet declares all its colours before its first rule, which is `* { … }`.
+    colours = re.sub(r"(--[\w-]+):[^;]*;", if_used, frame.style().partition("* {")[0])
     style = re.sub(r"/\*.*?\*/|color-scheme: light dark;|\.files ", "", colours + STYLE, flags=re.S)
     return re.sub(r"\s*([{};:,])\s*", r"\1", style).strip()

@@ -72,4 +72,5 @@ def _of_text_line(line: bytes) -> list[Piece]:
     body = line.removesuffix(b"\n").rstrip(b"\0")
     is_text = body.isascii() and body.decode().isprintable() and len(body) <= _TEXT_MAX
     text = body.decode() if is_text else counted(len(body), "byte")
-    return [Piece("data", text)] * bool(line.strip(b"\0")) + [NULS] * line.endswith(b"\0")
+    pieces = [Piece("data", text)] if line.strip(b"\0") else []
+    return [*pieces, NULS] if line.endswith(b"\0") else pieces

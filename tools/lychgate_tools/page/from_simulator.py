@@ -13,6 +13,7 @@ from dataclasses import dataclass, field, replace
 from difflib import SequenceMatcher
 from itertools import islice, pairwise
 from posixpath import basename
+from typing import NamedTuple
 
 from lychgate_conformance.crash.state import CrashState, cached_state
 from lychgate_tools.page.disk import (
@@ -25,7 +26,7 @@ from lychgate_tools.page.disk import (
 )
 from lychgate_tools.page.file_contents import of_file
 from lychgate_tools.page.sources import EngineCode
-from lychgate_tools.page.trace import Difference, File, Step, Trace, as_sentence
+from lychgate_tools.page.trace import Difference, Step, Trace, as_sentence
 from lychgate_tools.simulator.oracle import StoreOracle
 from lychgate_tools.simulator.plan import RunPhase, RunPlan
 from lychgate_tools.simulator.process import SimulatedThread
@@ -37,7 +38,7 @@ from lychgate_tools.simulator.target import ENGINE
 from lychgate_tools.ui import counted
 
 _RETURN = "Return"
-_LOOKS = ("open", "close", "read", "status", "set_owner", "is_named", "list_dir")
+_MINOR_CALLS = ("open", "close", "read", "status", "set_owner", "is_named", "list_dir")
 _CALLS = {
     "open": "opens {file}",
     "close": "closes {file}",
@@ -84,15 +85,16 @@ def trace_of(plan: RunPlan) -> Trace:
     target = plan.engine()
     code = EngineCode(target.mutant)
     with target.constants(), closing(_Recording(plan, code)) as recording:
+        has_several_workers = len(recording.run.workers) > 1
         finding = recording.follow(plan.phases)
     steps = recording.steps
     verdict = as_sentence(finding_in_words(finding)) or "Every guarantee holds in this run."
     if finding:
         steps[-1] = replace(steps[-1], violation=verdict)
     if target.mutant is None:
-        shown = _only_what_matters(steps, recording.is_about_locks)
+        shown = _only_what_matters(steps, is_about_locks=has_several_workers)
         return Trace("A run of the engine", shown, verdict=verdict, command=command(plan))
-    is_about_locks = recording.is_about_locks or ".lock:" in target.mutant.edits[0].function
+    is_about_locks = has_several_workers or ".lock:" in target.mutant.edits[0].function
     return Trace(
         f"The engine with the bug {plan.target}",
         _only_what_matters(_with_differences(steps, recording.calls, code), is_about_locks),
@@ -132,12 +134,13 @@ class _Recording(Playback):
         super().__init__(plan, plan.engine())
         self.steps: list[Step] = []
         self.calls: list[_Call] = []
-        self.is_about_locks = len(self.run.workers) > 1
         self._code = code
         self._warned = False
-        self._judged: tuple[object, list[tuple[CrashState, str]], bool] = None, [], False
+        self._judged_at: object = None
+        self._judged: tuple[list[tuple[CrashState, str]], bool] = [], False
 
     def take(self, choice: int) -> None:
+        """Let one thread move, and note a step for each entry that this adds to the run's trace."""
         run, able = self.run, self.run.enabled()
         thread = able[choice] if choice < len(able) else able[0]
         is_new_call = thread.stepped is None
@@ -146,23 +149,28 @@ class _Recording(Playback):
         call = next(it for it in reversed(self.calls) if it.thread == thread.number)
         is_opening, had_error = not thread.worker.is_open, thread.worker.fs.struck
         # A call is acknowledged after its last step, so the old oracle judges the steps before.
-        before, told = None if is_new_call else run.oracle.clone(), len(run.trace)
+        old_oracle = None if is_new_call else run.oracle.clone()
+        known = len(run.trace)
+
         super().take(choice)
-        entries = [(action, what) for _, action, what in run.trace[told:]]
+
+        entries = [(action, what) for _, action, what in run.trace[known:]]
         if self.broken and thread.call is not None:
             entries.append((f"{thread.call.kind}:{thread.call.key} ends", None))
-        error = "" if had_error else thread.worker.fs.struck
+        failing_call = "" if had_error else thread.worker.fs.struck
         for number, (action, what) in enumerate(entries, 1):
             step = self._step(self._actor(thread), action, what)
-            if isinstance(what, SystemStep) and what.call.name == error:
-                step, error = replace(step, sentence=f"{step.sentence} {_INJECTED}"), ""
-            step = replace(step, matters=not is_opening or not isinstance(what, SystemStep))
-            call.steps[len(self.steps)] = (
-                _key(what) if isinstance(what, SystemStep) else step.action
-            )
-            self._add(step, run.oracle if number == len(entries) else before)
+            key = step.action
+            if isinstance(what, SystemStep):
+                step, key = replace(step, matters=not is_opening), _key(what)
+                if what.call.name == failing_call:
+                    step = replace(step, sentence=f"{step.sentence} {_INJECTED}")
+                    failing_call = ""
+            call.steps[len(self.steps)] = key
+            self._add(step, run.oracle if number == len(entries) else old_oracle)
 
     def end(self, state: CrashState | None) -> None:
+        """Note a power cut or a kill of all processes, with what the next process then finds."""
         super().end(state)
         assert self.seen is not None
         dead, tasks = (", ".join(key for key, _ in it) for it in (self.seen.dead, self.seen.tasks))
@@ -187,6 +195,7 @@ class _Recording(Playback):
         return _letter(thread.worker.number) + number
 
     def _step(self, actor: str, action: str, what: object) -> Step:
+        """Put one entry of the run's trace into words. `_add` gives the step its files."""
         if isinstance(what, SystemStep):
             code = (self._code.at(*what.place),) if what.place else ()
             return Step(actor, action, f"{actor} {_does(what)}.", (), code)
@@ -221,7 +230,7 @@ class _Recording(Playback):
         """Return each crash state with what is wrong in it, and whether they are only a sample."""
         disk = self.run.machine.disk
         moment = self.run, len(disk.log), oracle and oracle.signature()
-        if self._judged[0] != moment:  # Most steps only read, and judging takes the time.
+        if self._judged_at != moment:  # Most steps only read, and judging takes the time.
             found = self.enumerator.at(disk)
             states = [(state, "") for state in islice(found.states(), STATES_MAX)]
             if oracle is not None:
@@ -230,8 +239,8 @@ class _Recording(Playback):
                 states = [(it, finding_in_words(self.recover(it, oracle)[1])) for it, _ in states]
             # The limit on files that tear at the same time hides no content of any one file.
             limits = [it for it in found.partial.split("; ") if it and "at a time" not in it]
-            self._judged = moment, states, bool(limits)
-        return self._judged[1:]
+            self._judged_at, self._judged = moment, (states, bool(limits))
+        return self._judged
 
     def _locks(self) -> dict[str, str]:
         """Say who has locked the lock file of the dead-letter store."""
@@ -257,46 +266,59 @@ def _does(step: SystemStep) -> str:
 
 def _with_differences(steps: list[Step], calls: list[_Call], code: EngineCode) -> list[Step]:
     """Mark the steps that only the mutant takes, and insert those that only the engine takes."""
+    extra: set[int] = set()
     gaps: dict[int, list[SystemStep]] = {}
-    marked = list(steps)
     for call in calls:
-        for index, missing in _differences(call):
-            if missing is None:
-                marked[index] = replace(
-                    steps[index], difference=Difference.EXTRA, excerpts=code.changes()
-                )
-            else:
-                gaps.setdefault(index, []).append(missing)
+        for change in _changes(call):
+            extra.update(change.extra)
+            gaps.setdefault(change.before, []).extend(change.missing)
     found: list[Step] = []
-    for index, step in enumerate(marked):
-        files: tuple[File, ...] = found[-1].files if found else step.files
+    for index, step in enumerate(steps):
+        files = found[-1].files if found else step.files
+        is_opening = not step.matters or (index > 0 and not steps[index - 1].matters)
         lacking = gaps.get(index, [])
         # A gap may have a dozen steps. The reader first sees those that would change something.
-        important = [it for it in lacking if it.call.name not in _LOOKS] or lacking
+        important = [it for it in lacking if it.call.name not in _MINOR_CALLS] or lacking
         for missing in lacking:
             sentence = f"In the correct run, {step.actor} {_does(missing)} here."
             gap = Step(step.actor, missing.action, sentence, files, code.changes())
-            is_opening = not step.matters or (index and not steps[index - 1].matters)
             is_shown = missing in important and not is_opening
             found.append(replace(gap, difference=Difference.MISSING, matters=is_shown))
-        found.append(step)
+        if index in extra:
+            found.append(replace(step, difference=Difference.EXTRA, excerpts=code.changes()))
+        else:
+            found.append(step)
     return found
 
 
-def _differences(call: _Call) -> Iterator[tuple[int, SystemStep | None]]:
-    """Yield the index of an extra step with None, or a missing step with the index it precedes."""
+class _Change(NamedTuple):
+    """One place at which the mutant differs from the engine. The numbers are indexes of steps."""
+
+    before: int
+    missing: list[SystemStep]
+    """The engine makes these system calls before the step `before`, and the mutant does not."""
+    extra: list[int]
+
+
+def _changes(call: _Call) -> Iterator[_Change]:
+    """Yield each place of the trace at which the mutant makes one call differently."""
     correct, broken = _undisturbed(call, ENGINE), _undisturbed(call, call.before.target)
     if correct is None or broken is None:
         return
-    expected, actual = ([*map(_key, it), _RETURN] for it in (correct, broken))
-    indexes, taken = list(call.steps), list(call.steps.values())
-    blocks = SequenceMatcher(None, actual, taken, autojunk=False).get_matching_blocks()
-    in_trace = {a + n: indexes[b + n] for a, b, size in blocks for n in range(size)}
-    matcher = SequenceMatcher(None, expected, actual, autojunk=False)
+    correct_keys, broken_keys = [*map(_key, correct), _RETURN], [*map(_key, broken), _RETURN]
+    in_trace = _places_in_trace(broken_keys, call)
+    matcher = SequenceMatcher(None, correct_keys, broken_keys, autojunk=False)
     for tag, old, old_end, new, new_end in matcher.get_opcodes():
         if tag != "equal" and new in in_trace:
-            yield from ((in_trace[new], step) for step in correct[old:old_end])
-            yield from ((in_trace[n], None) for n in range(new, new_end) if n in in_trace)
+            extra = [in_trace[n] for n in range(new, new_end) if n in in_trace]
+            yield _Change(in_trace[new], correct[old:old_end], extra)
+
+
+def _places_in_trace(keys: list[str], call: _Call) -> dict[int, int]:
+    """Map the index of each undisturbed step to its index in the trace, if the run has taken it."""
+    indexes, taken = list(call.steps), list(call.steps.values())
+    blocks = SequenceMatcher(None, keys, taken, autojunk=False).get_matching_blocks()
+    return {old + n: indexes[new + n] for old, new, size in blocks for n in range(size)}
 
 
 def _key(step: SystemStep) -> str:
@@ -318,10 +340,10 @@ def _undisturbed(call: _Call, target: str) -> list[SystemStep] | None:
         thread = run.threads[call.thread]
         run.workers[0].fs.inject(None)
         while (able := run.enabled()) and not playback.broken:
-            told = len(run.trace)
+            known = len(run.trace)
             playback.take(able.index(thread) if thread in able else 0)
             if run.current is thread:
-                steps += [what for _, _, what in run.trace[told:] if isinstance(what, SystemStep)]
+                steps += [what for _, _, what in run.trace[known:] if isinstance(what, SystemStep)]
                 if thread.stepped is None or thread.stepped.next_call is None:
                     return steps
     return None
@@ -340,12 +362,10 @@ def _only_what_matters(steps: list[Step], is_about_locks: bool) -> tuple[Step, .
     if is_in_opening or any(it.violation and not it.matters for it in steps):
         steps = [replace(step, matters=True) for step in steps]
     changes = [set[str](), *(changed_names(*pair) for pair in pairwise(steps))]
-    names = {
-        it
-        for step, new in zip(steps, changes, strict=True)
-        if step.actor and step.matters
-        for it in new
-    }
+    names: set[str] = set()
+    for step, new in zip(steps, changes, strict=True):
+        if step.actor and step.matters:
+            names |= new
     if not is_about_locks and not any(it.action.endswith(("Flag", "Lock")) for it in different):
         names.discard(basename(LOCK))
     names = names or {file.name for step in steps for file in step.files}
@@ -353,7 +373,6 @@ def _only_what_matters(steps: list[Step], is_about_locks: bool) -> tuple[Step, .
     for step, new in zip(steps, changes, strict=True):
         is_event = not step.actor or step.action in (_RETURN, "Kill", "Fork")
         is_news = step.differs or step.sentence.endswith(_INJECTED)
-        shown.append(
-            replace(step, matters=step.matters and (is_event or is_news or bool(new & names)))
-        )
+        matters = step.matters and (is_event or is_news or bool(new & names))
+        shown.append(replace(step, matters=matters))
     return focused(shown, names)

@@ -242,8 +242,9 @@ def _sentence(before: State, after: State) -> str:
             for name in sorted(after)
             for path, _, new in differences(before[name], after[name])
         ]
-        more = ["Other values change as well."] * (len(changes) > _CHANGES_MAX)
-        return " ".join(changes[:_CHANGES_MAX] + more)
+        if len(changes) > _CHANGES_MAX:
+            changes[_CHANGES_MAX:] = ["Other values change as well."]
+        return " ".join(changes)
     sentences = [
         f"The call `{new}` begins." if new else f"The call `{old}` ends."
         for path, old, new in differences(before.get("job"), after.get("job"))

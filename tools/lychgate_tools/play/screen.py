@@ -52,7 +52,9 @@ def contents(state: CrashState) -> dict[str, Content]:
 
 def file_lines(file: File) -> Iterator[str]:
     """Yield the name of a file, its content in the cache, and what a power cut may leave."""
-    survivors = [boxed(survivor.content) for survivor in file.disk] + ["others"] * file.is_sample
+    survivors = [boxed(survivor.content) for survivor in file.disk]
+    if file.is_sample:
+        survivors.append("others")
     yield f"  {file.name}"
     for label, boxes in (
         ("in the cache:", [boxed(file.cache)]),

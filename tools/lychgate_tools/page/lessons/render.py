@@ -93,8 +93,11 @@ def judgement(lesson: Lesson, guess: Collection[Answer]) -> str:
     """Compare a guess with what is possible, in the words that `lesson.js` uses as well."""
     missed = [it.label for it in _anywhere(lesson) if it not in guess]
     wrong = [it.label for it in guess if it not in _anywhere(lesson)]
-    sentences = [f"You missed: {'; '.join(missed)}."] * bool(missed)
-    sentences += [f"This cannot happen: {'; '.join(wrong)}."] * bool(wrong)
+    sentences = []
+    if missed:
+        sentences.append(f"You missed: {'; '.join(missed)}.")
+    if wrong:
+        sentences.append(f"This cannot happen: {'; '.join(wrong)}.")
     return " ".join(sentences) or "You are right."
 
 
