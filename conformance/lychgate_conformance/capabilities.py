@@ -37,10 +37,10 @@ class Capabilities:
     """A later process finds what an earlier one acknowledged before it exited normally."""
 
     survives_process_kill: bool = True
-    """A later process finds it even if the earlier one was killed at any moment (W3, W8, D17)."""
+    """A later process finds what an earlier one acknowledged, even after a kill (W3, W8, D17)."""
 
     survives_host_crash: bool = False
-    """A later process finds it even after a power cut. Levels 3 and 4 test this."""
+    """Acknowledged changes survive even a power cut. Levels 3 and 4 test this."""
 
     fsync_policy: str = "batched"
     """An acknowledged task is durable at once, within `fsync_frequency`, or never."""

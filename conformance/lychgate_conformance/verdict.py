@@ -22,7 +22,8 @@ class Verdict(enum.Enum):
     PASS = "pass"
     FAIL = "fail"
     NOT_SUPPORTED = "not supported"  # The backend lacks a capability that the case needs.
-    NOT_MEASURED = "NOT MEASURED"  # The backend has it, but this machine cannot test it.
+    # The backend has the capability, but this machine cannot test it.
+    NOT_MEASURED = "NOT MEASURED"
     SKIPPED = "skipped by user"  # The user has given a reason.
     INCONCLUSIVE = "inconclusive"  # The case gave no result in time.
     HARNESS_ERROR = "harness error"  # The suite or the adapter has failed.

@@ -1,4 +1,4 @@
-"""The mutants that are not installed, and the control stores of which they are patches.
+"""This package has the mutants that are not installed, and the control stores that they patch.
 
 Each `.txt` file holds mutants in the form that `lychgate_conformance.mutants.registry` describes.
 A mutant names the cases that must fail on it, and `trial` checks that they do. A control store has

@@ -61,7 +61,7 @@ _START_S = 60
 
 @dataclass(frozen=True)
 class Contract:
-    name: str  # module.function or module.Class.method
+    name: str  # The name is module.function or module.Class.method.
     asynchronous: bool
 
 

@@ -33,14 +33,14 @@ _LABEL_MAX = 3
 """An arrow names at most this many actions, and counts the others."""
 
 State = Callable[[str], Any]
-"""A state of the graph, as a function that returns the value of a variable."""
+"""A state of the graph is a function that returns the value of a variable."""
 Places = Mapping[Any, str]
-"""The place of each actor."""
+"""This maps each actor to its place."""
 
 
 @dataclass(frozen=True)
 class Diagram:
-    """The recipe for one diagram: its model, and how the places follow from a state."""
+    """Describes one diagram by its model, and by how the places follow from a state."""
 
     about: str
     model: str
@@ -51,7 +51,7 @@ class Diagram:
 
 @dataclass(frozen=True)
 class Drawn:
-    """A finished diagram. It has the arrows with their actions, in a fixed order."""
+    """A finished diagram has the arrows with their actions, in a fixed order."""
 
     name: str
     about: str
@@ -138,7 +138,7 @@ DIAGRAMS: dict[str, Diagram] = {
     "sql-task": Diagram("what the committed rows say of a task", "SqlAnswers", _sql_tasks),
     "delivery": Diagram("the next step of the delivery queue", "DeliveryKill", _one),
 }
-"""Every diagram, by name."""
+"""This holds every diagram, by name."""
 
 
 # --- drawing ----------------------------------------------------------------------------------

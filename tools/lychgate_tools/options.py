@@ -1,4 +1,4 @@
-"""The values of options. Every command parses a duration, a size or a count in the same way."""
+"""These functions parse options, so that all commands read a duration, size or count alike."""
 
 from __future__ import annotations
 

@@ -82,7 +82,7 @@ class Engine:
 
     def enqueue(self, payload: bytes) -> Fields:
         outcome = self._do("enqueue", payload)
-        if outcome.result is Result.QUARANTINE_FULL:  # The protocol has one word for both.
+        if outcome.result is Result.QUARANTINE_FULL:  # The protocol has one name for both.
             return {"result": "FULL"}
         if outcome.sequence is None:
             return {"result": outcome.result.value}

@@ -21,5 +21,6 @@ class Disk(lychgate.Disk):
             self.read_tasks([])
         except BaseException:
             with suppress(lychgate.StorageError):
-                self.close()  # Nobody gets this object, so its locks would keep the tasks.
+                # Nobody gets this object, so its locks would keep the tasks from other workers.
+                self.close()
             raise

@@ -263,7 +263,8 @@ class Adapter:
 
 def end_with_input() -> None:
     """End this process when the other end of its standard input is closed."""
-    while not hasattr(select, "poll"):  # Some builds for macOS lack it. The suite then kills us.
+    # Some builds for macOS lack `poll`. The suite then kills us.
+    while not hasattr(select, "poll"):
         time.sleep(60)
     wait = select.poll()
     wait.register(0, 0)

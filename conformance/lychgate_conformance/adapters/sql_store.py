@@ -33,7 +33,9 @@ from lychgate_conformance.verdict import UsageError
 
 SERVER = "LYCHGATE_SQL_URL"
 RUN = "LYCHGATE_SQL_RUN"
-"""This word is part of the name of each schema of a run, so that the run can drop them all."""
+"""The value of this variable is part of the name of each schema of a run, so that the run can drop
+them all.
+"""
 
 
 class SqlStore(Sql):
@@ -132,6 +134,7 @@ def _server(scheme: str) -> str:
 
 def _schema(path: str, prefix: str) -> str:
     """Return the name that a directory and a prefix have on the server."""
-    os.makedirs(path, exist_ok=True)  # It stays empty, but the suite looks for files there.
+    # The directory stays empty, but the suite looks for files there.
+    os.makedirs(path, exist_ok=True)
     place = f"{os.path.abspath(path)}\0{prefix}".encode(errors="surrogatepass")
     return f"suite_{os.environ.get(RUN, '')}_{hashlib.sha256(place).hexdigest()[:20]}"

@@ -98,7 +98,7 @@ class Rollback:
             _set(self.db, pragma)
         for statement in _TABLES.strip().split("\n"):
             self.db.execute(statement)
-        _fsync(file.parent)  # SQLite ignores it if its own fsync of the directory fails.
+        _fsync(file.parent)  # SQLite ignores an error of its own fsync of the directory.
 
     def add_task(
         self, task: Any, publish_at: float | None = None, task_id: str | None = None

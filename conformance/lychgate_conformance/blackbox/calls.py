@@ -325,7 +325,7 @@ _HANDLERS: dict[str, Callable[[Effects, Syscall], None]] = {
 }
 
 RECORDED = tuple(_HANDLERS)
-"""The calls that a recording asks strace for."""
+"""A recording asks strace for these calls."""
 
 RAW = ("read", "readv")
 """Only the descriptor and result of these calls matter, so their bytes stay out of the trace."""

@@ -46,12 +46,14 @@ class Diagnosis:
     """Says what is wrong with one recording under one file-system model."""
 
     examples: dict[str, CrashFailure] = field(default_factory=dict)
-    """The smallest bad state of each cause."""
+    """This maps each cause to its smallest bad state."""
     syncs: list[Missing] = field(default_factory=list)
-    """The fsyncs that are missing."""
+    """These fsyncs are missing."""
     has_other_causes: bool = False
     proof: CrashCounts | None = None
-    """The states that were tried with all these syncs, if no state needed a further sync."""
+    """This counts the states that were tried with all these syncs, if no state needed a further
+    sync.
+    """
 
 
 def diagnose(

@@ -91,11 +91,11 @@ class Checker:
         self._known: dict[CrashState, Reading] = {}
         self._used: dict[CrashState, str] = {}
         self.done = 0
-        """The number of crash states that an adapter has really read."""
+        """An adapter has really read this many crash states."""
         self.pool: HostPool | None = None
         """If there is a pool, it starts the adapters, which is faster."""
         self.server: ServerPlace | None = None
-        """Where a server is started on each crash state, if the files are those of a server."""
+        """If the files are those of a server, the server is started here on each crash state."""
 
     @property
     def host(self) -> KillableHost:

@@ -30,7 +30,7 @@ def _flags(call: Syscall) -> frozenset[str]:
     if call.name == "creat":
         return frozenset(("O_CREAT", "O_TRUNC", "O_WRONLY"))
     flags = call.args[1 if call.name == "open" else 2]
-    if flags.startswith("{"):  # openat2
+    if flags.startswith("{"):  # The call is openat2.
         flags = flags.partition("flags=")[2].partition(",")[0].rstrip("}")
     return frozenset(flags.split("|"))
 

@@ -57,7 +57,7 @@ class QueueView(View):
 
     items: tuple[ShownItem, ...] = ()
     claimed: tuple[tuple[int, bytes], ...] | None = None
-    """For a queue that cannot list items: the number and payload of each that could be claimed."""
+    """If a queue cannot list items, this has the number and payload of each claimable item."""
 
     def __str__(self) -> str:
         return short(list(self.items if self.claimed is None else self.claimed))
@@ -146,7 +146,9 @@ class QueueScriptHistory(ScriptHistory):
     """
 
     stands: bool
-    """Whether the clock stands still. If it runs, a call may have happened at any time."""
+    """This says whether the clock stands still. If it runs, a call may have happened at
+    any time.
+    """
     initial: frozenset[QueueState] = frozenset((QueueState(),))
     _known: dict[int, frozenset[QueueState]] = field(default_factory=dict)
 

@@ -48,7 +48,7 @@ class Thread:
     """Holds what a thread may share with other threads."""
 
     table: dict[int, tuple[Opened, bool]]
-    """The descriptors of its process, each with its close-on-exec flag."""
+    """These are the descriptors of its process, each with its close-on-exec flag."""
     place: WorkingDirectory
 
 

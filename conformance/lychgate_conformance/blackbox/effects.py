@@ -41,12 +41,14 @@ class Effects:
         self.processes = processes
         self.outside = OutsideFiles(self.disk)
         self.rebuilt: tuple[str, ...] = REBUILT
-        """The suffixes of the files that the store rebuilds on opening, and may therefore map."""
+        """These are the suffixes of the files that the store rebuilds on opening, and may therefore
+        map.
+        """
         self.follows_maps = False
         self.failed: dict[int, int] = {}
         """Maps each directory whose fsync has failed to the length of the log at that time."""
         self.special: set[str] = set()
-        """The paths of sockets and FIFOs in the world. No crash state contains them."""
+        """These are the paths of sockets and FIFOs in the world. No crash state contains them."""
         self.first_read: dict[int, int] = {}
         """Maps each file that was opened for reading to the length of the log at that time."""
         self.appended: set[int] = set()

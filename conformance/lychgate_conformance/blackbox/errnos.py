@@ -33,11 +33,11 @@ class Errno:
     name: str
     reason: str
     passing: bool = False
-    """Whether the error is transient, so that it is never injected for a whole run."""
+    """This says whether the error is transient, so that it is never injected for a whole run."""
     gives: str = ""
     """What the call returns in place of an error: a number, or `all` that was to be sent."""
     ends: bool = False
-    """Whether the error ends its connection."""
+    """This says whether the error ends its connection."""
 
 
 _EIO = Errno("EIO", "the device failed")
@@ -107,7 +107,7 @@ OPENS = ("open", "openat", "openat2", "creat")
 _RECORD_LOCKS = ("F_SETLK", "F_SETLKW", "F_OFD_SETLK", "F_OFD_SETLKW")
 
 FAILING = (*_BY_CALL, *OPENS, "flock", "fcntl")
-"""All calls on files for which errors are listed."""
+"""Errors are listed for these calls on files."""
 
 _ON_CONNECTION: dict[str, tuple[Errno, ...]] = {
     "socket": (_EMFILE, _ENFILE, _ENOBUFS),

@@ -62,7 +62,7 @@ class Setup:
     crash_state: CrashState = field(default_factory=lambda: crash_state_of({}))
     states: frozenset[Any] | None = None
     before: Script | None = None
-    """What another process does first, where the store has no files that could be put there."""
+    """Another process does this first, if the store has no files that could be put there."""
 
 
 @dataclass(slots=True)
@@ -72,17 +72,17 @@ class Faulted:
     fault: Fault
     script: Script
     answered: list[Answered]
-    """All words with their results, including those after the injected error."""
+    """These are all words with their results, including those after the injected error."""
     left: Left
-    """The files at the end, or the world whose store lies on a server."""
+    """This is the files at the end, or the world whose store lies on a server."""
     recorded: Recorded | None
-    """The recording, or None if it was not wanted or could not be followed."""
+    """This is the recording, or None if it was not wanted or could not be followed."""
     struck: int
-    """The number of the word that the injected error hit first."""
+    """This is the number of the word that the injected error hit first."""
     over: int
-    """The number of the first word after the injected error had ended."""
+    """This is the number of the first word after the injected error had ended."""
     end: str = ""
-    """How the adapter ended, if it died."""
+    """This says how the adapter ended, if it died."""
 
 
 class FaultRunner:
@@ -112,7 +112,7 @@ class FaultRunner:
         self.happened = 0
         self.missed: list[str] = []
         self.unclear = 0
-        """The number of runs whose recording could not be followed."""
+        """This is the number of runs whose recording could not be followed."""
         self._host: KillableHost | None = None
         self._injector: Injector | None = None
         self._other: KillableHost | None = None

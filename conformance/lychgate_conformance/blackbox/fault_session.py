@@ -31,7 +31,7 @@ class FaultSession:
         self.opened = False
         self.over = 0
         self.end: BackendDied | ProtocolError | None = None
-        """How the adapter ended, if it is dead."""
+        """This says how the adapter ended, if it is dead."""
         self._explorer = explorer
 
     @property

@@ -42,7 +42,7 @@ class FaultFailure:
     faulted: Faulted
     problem: str
     failure: CrashFailure | None = None
-    """The crash state that shows the failure, if it takes one."""
+    """If the failure needs a power cut, this crash state shows it."""
 
     @property
     def effect(self) -> str:

@@ -43,16 +43,16 @@ class Site:
 
     call: Syscall
     when: int
-    """Its number among the calls of this name."""
+    """This is the number of the call among the calls of this name."""
     word: int
     role: str
-    """The name of its file without numbers, or `CONNECTION`."""
+    """This is the name of the call's file without numbers, or `CONNECTION`."""
     verb: str
-    """The kind of the word during which the call is made."""
+    """The call is made during a word of this kind."""
     connects: int = 0
-    """The number of connections that the process has tried to make so far."""
+    """This is the number of connections that the process has tried to make so far."""
     place: int = 0
-    """Its position within its word. On a connection, only that tells what a call is for."""
+    """This is the call's position within its word. On a connection, nothing else identifies it."""
 
     @property
     def kind(self) -> tuple[str, ...]:
@@ -78,18 +78,22 @@ class Fault:
     """This key is equal for errors that do the same to the same file."""
     word: int
     rank: int = 0
-    """Its position among the errors of its site. The first is the most important."""
+    """This is the error's position among those of its site. The first is the most important."""
     strikes: tuple[Strike, ...] = ()
     limit: Limit | None = None
     """If there is also a strike, the limit is lifted after the call that is struck."""
     stays: bool = False
-    """Whether the error lasts until the script is done, instead of for one call or word."""
+    """This says whether the error lasts until the script is done, instead of for one
+    call or word.
+    """
     error: str = ""
-    """The error that its limit causes. If this is empty, the limit causes a short write."""
+    """The limit causes this error. If this is empty, the limit causes a short write."""
     file: str = ""
-    """For a short write or an injected error: the name of its file, without numbers."""
+    """This names the file, without numbers, that a short write or an injected error hits."""
     recovers: bool = False
-    """Whether the caller reacts to an error with `recover`, and not by opening the queue again."""
+    """This says whether the caller reacts to an error with `recover`, and not by opening the queue
+    again.
+    """
 
     def __str__(self) -> str:
         return self.text

@@ -37,7 +37,7 @@ _SERVER_S = 0.5
 _CHUNK_BYTES = 1 << 16
 _IOVEC = struct.Struct("QQ")
 SHORT_READS = ("read", "pread64", "readv", "preadv", "preadv2")
-"""The calls that can be cut short."""
+"""These calls can be cut short."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,15 +46,15 @@ class Strike:
 
     name: str
     when: int
-    """Its number among the calls of this name."""
+    """This is the number of the call among the calls of this name."""
     error: str = ""
     result: int | None = None
     stays: bool = False
-    """Whether every later call of this name is struck, too."""
+    """This says whether every later call of this name is struck, too."""
     disconnects: bool = False
     kills: bool = False
     reads: int = 0
-    """For a short read: the number of bytes that it returns."""
+    """A short read returns this many bytes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,12 +80,12 @@ class Injector:
         self._counts: Counter[str] = Counter()
         self._place: Callable[[], int] = int
         self.after_strike: Callable[[], None] | None = None
-        """Called before each call that follows a strike."""
+        """This is called before each call that follows a strike."""
         self.counted: list[Counted] = []
         self.struck: list[Counted] = []
         self._listener = Listener(self._calls, self._answer)
         self.words = self._listener.words
-        """These words must stand in front of the adapter's command."""
+        """These arguments must stand in front of the adapter's command."""
 
     @property
     def problem(self) -> str:
@@ -128,7 +128,8 @@ class Injector:
                 self.after_strike()
             counts = name in self._armed and self._is_about_store(tid, name, files, args)
             answer = self._count(tid, name, args) if counts else AS_USUAL
-            if not held.answer(answer) and counts:  # A signal interrupted it, so it does not count.
+            # A signal has interrupted the call, so it does not count.
+            if not held.answer(answer) and counts:
                 self._counts[name] -= 1
                 self.counted.pop()
 
@@ -195,7 +196,8 @@ def disconnect(tid: int, fd: int, receives: bool) -> None:
     Before a receive fails, the server gets a moment to reply, and its reply is thrown away. The
     request was then executed, but the client cannot know that.
     """
-    with contextlib.suppress(OSError), taken(tid, fd) as ours:  # It may have ended already.
+    # The process may have ended already.
+    with contextlib.suppress(OSError), taken(tid, fd) as ours:
         if receives:
             select.select([ours], [], [], _SERVER_S)
             with contextlib.suppress(BlockingIOError):

@@ -37,7 +37,7 @@ class Killed:
     """Describes one kill that happened."""
 
     at: str
-    """The call before which the adapter was killed, as text."""
+    """This is the call before which the adapter was killed, as text."""
     script: Script
     history: ScriptHistory
     acked: int

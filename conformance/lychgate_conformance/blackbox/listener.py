@@ -51,7 +51,7 @@ class Listener:
     def __init__(self, numbers: Iterable[int], handle: Callable[[HeldCall], None]) -> None:
         name = f"lychgate-{uuid.uuid4()}"
         self.words = [sys.executable, "-S", "-E", str(_PROGRAM), name, ",".join(map(str, numbers))]
-        """These words must stand in front of the program's command."""
+        """These arguments must stand in front of the program's command."""
         self.problem = ""
         """Says why no call can be seen here."""
         self._handle = handle
@@ -90,7 +90,8 @@ class Listener:
         try:
             fcntl.ioctl(listener, _RECEIVE, asked)
         except OSError as error:
-            if error.errno in (errno.ENOENT, errno.EINTR):  # Its thread has ended meanwhile.
+            # The calling thread has ended meanwhile.
+            if error.errno in (errno.ENOENT, errno.EINTR):
                 return
             raise
         request, tid, _, number, _, _, *args = _ASKED.unpack(asked)

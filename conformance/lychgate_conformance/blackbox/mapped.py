@@ -43,7 +43,7 @@ class MappedEvent:
     tid: int
     time_ns: int
     held: str
-    """The name of the call at which it was seen."""
+    """This is the name of the call at which it was seen."""
     path: str
     pages: dict[int, bytes]
     synced: range | None = None
@@ -117,7 +117,7 @@ class MapWatcher:
         self._has_failed = False
         self._listener = Listener(self._names, self._stop)
         self.words = self._listener.words
-        """These words must stand in front of the program's command."""
+        """These arguments must stand in front of the program's command."""
 
     def end(self) -> list[MappedEvent] | None:
         """Wait for the program, and return what was seen, or None if maps could not be watched."""

@@ -32,12 +32,14 @@ class KnownFile:
     """Describes the file that a descriptor or an outside path leads to."""
 
     inode: int | None = None
-    """Its number on the recorded disk. If it has one, the other fields mean nothing."""
+    """This is the file's number on the recorded disk. If it is set, the other fields
+    mean nothing.
+    """
     kind: OpKind = OpKind.FILE
     data: bytearray | None = None
-    """The bytes of a file or the target of a link, if the program has made all of it."""
+    """This holds the bytes of a file or the target of a link, if the program has made all of it."""
     durable: int = 0
-    """The number of bytes at the beginning that are synced."""
+    """This is the number of bytes at the beginning that are synced."""
     mode: int = 0o600
     is_changed: bool = False
     is_dirty: bool = False

@@ -46,7 +46,7 @@ class Stop:
 
     number: int
     calls: tuple[str, ...]
-    """The calls as text. The worker is paused before the last one."""
+    """These are the calls as text. The worker is paused before the last one."""
 
 
 class Tracer:
@@ -59,7 +59,7 @@ class Tracer:
             raise NotMeasured(f"the suite does not know the numbers of system calls on {machine}")
         self._process, self._socket = start_helper("-S", "-E", str(_PROGRAM))
         self.holds = False
-        """Whether a worker is paused and waits for `go` or `kill`."""
+        """This says whether a worker is paused and waits for `go` or `kill`."""
         self._traces = False
 
     def attach(
@@ -157,7 +157,9 @@ class TracedWorkers:
         self.left = left
         self.base = memory_directory("lychgate-workers-")
         self.remote = not target.capabilities.uses_path
-        """Whether the store lies behind a connection. Paths below `base` then only name stores."""
+        """This says whether the store lies behind a connection. Paths below `base` then only name
+        stores.
+        """
         self.tracer = Tracer()
         self._pool = pool
         self._hosts: dict[int, KillableHost] = {}
@@ -244,6 +246,6 @@ def _asleep(pid: int) -> str:
             if fields["State"][0] not in ("S", "Z"):
                 return ""
             found.append(f"{tid}:{fields.get('voluntary_ctxt_switches')}")
-    except (OSError, KeyError):  # It has ended, which the caller learns from its output.
+    except (OSError, KeyError):  # The process has ended, which the caller learns from its output.
         return ""
     return " ".join(found)

@@ -41,7 +41,8 @@ _EVENT_STOP = 128
 _WAIT_ALL = 0x40000000
 _ENTRY, _EXIT = 1, 2
 _STOP_SIGNALS = (signal.SIGSTOP, signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU)
-_LOCK_COMMANDS = (5, 6, 7, 36, 37, 38)  # F_GETLK … F_SETLKW, and the same for open descriptions
+# These are F_GETLK … F_SETLKW, and their forms for open file descriptions.
+_LOCK_COMMANDS = (5, 6, 7, 36, 37, 38)
 _FLOCKS = {1: "SH", 2: "EX", 5: "SH|NB", 6: "EX|NB", 8: "UN"}
 _MESSAGE_BYTES = 1 << 20
 _CWD = 0xFFFFFF9C
@@ -131,7 +132,8 @@ class TraceServer:
                 elif event:
                     number = 0
                 ptrace(_CALL, tid, 0, number)
-            except ProcessLookupError:  # It was killed meanwhile, which the next wait reports.
+            # The thread was killed meanwhile, which the next wait reports.
+            except ProcessLookupError:
                 continue
 
     def _called(self, tid: int) -> None:

@@ -69,7 +69,7 @@ class Step:
     end: int
     text: str
     paths: tuple[str, ...] = ()
-    """The files of the call, relative to the world if they are inside."""
+    """These are the files of the call, relative to the world if they are inside."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,9 +89,9 @@ class Recording:
     steps: list[Step] = field(default_factory=list)
     spoken: list[OutputLine] = field(default_factory=list)
     rebuilt: tuple[str, ...] = REBUILT
-    """The suffixes of the files that the store rebuilds on opening."""
+    """These are the suffixes of the files that the store rebuilds on opening."""
     elsewhere: list[str] = field(default_factory=list)
-    """The files outside the world that the run has changed."""
+    """These are the files outside the world that the run has changed."""
     first_read: dict[int, int] = field(default_factory=dict)
     """Maps each file that was opened for reading to the length of the log at that time."""
     appended: set[int] = field(default_factory=set)

@@ -31,7 +31,7 @@ class Schedule:
     killed: bool = False
     frequency: float = 0.0
     after: tuple[Word, ...] = ()
-    """What the others do once worker 1 is done. A control run has its words here."""
+    """The other workers do this once worker 1 is done. A control run has its words here."""
 
     @classmethod
     def of(cls, text: str, frequency: float = 0.0) -> Schedule:
@@ -65,13 +65,13 @@ class Played:
 
     schedule: Schedule
     lines: list[str] = field(default_factory=list)
-    """The lines that tell a reader what happened."""
+    """These are the lines that tell a reader what happened."""
     stops: list[Stop] = field(default_factory=list)
     waited: int = 0
-    """The number of words that had to wait until worker 1 went on or was killed."""
+    """This is the number of words that had to wait until worker 1 went on or was killed."""
     problem: str = ""
     crash_state: CrashState | None = None
-    """The files at the end, if there was a problem."""
+    """If there was a problem, this holds the files at the end."""
 
     @property
     def happened(self) -> bool:

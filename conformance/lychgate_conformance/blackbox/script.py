@@ -36,7 +36,7 @@ from lychgate_conformance.protocol.wire import Json
 from lychgate_conformance.verdict import Failed
 
 STORE = "store"
-"""The store's directory below the world."""
+"""This is the store's directory below the world."""
 
 LIVES = 100
 """Each time that a worker opens the store again, the oracle gets this added to its number."""
@@ -103,7 +103,9 @@ class Answered:
     reply: Json
     at: int = -1
     alone: bool = True
-    """Whether an open must adopt all that others left. An unreadable file excuses it (W14)."""
+    """This says whether an open must adopt all that others left. An unreadable file excuses it
+    (W14).
+    """
 
     @property
     def error(self) -> Json | None:

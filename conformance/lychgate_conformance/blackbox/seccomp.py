@@ -69,11 +69,13 @@ def main(name: str, numbers: str, *command: str) -> None:
     sender = threading.Thread(target=hand_over, args=(name, made), daemon=True)
     sender.start()
     try:
-        made.put(("-", [listener([int(it) for it in numbers.split(",")])]))  # The exec closes it.
+        # The exec closes the listener.
+        made.put(("-", [listener([int(it) for it in numbers.split(",")])]))
     except (OSError, KeyError) as error:
         made.put((str(error), []))
     sender.join()
-    signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores it, and exec would keep that.
+    # Python ignores SIGPIPE, and exec would keep that.
+    signal.signal(signal.SIGPIPE, signal.SIG_DFL)
     signal.signal(signal.SIGXFSZ, signal.SIG_IGN)  # A full disk would raise no signal either.
     os.execvp(command[0], command)
 

@@ -79,7 +79,7 @@ class Descriptor:
     """Holds the number of a descriptor, and the path that strace shows for it."""
 
     number: int
-    path: str  # It is decoded, and empty if strace did not show it.
+    path: str  # The path is decoded. It is empty if strace did not show it.
     deleted: bool = False
 
 
@@ -91,14 +91,14 @@ class Syscall:
     name: str
     args: tuple[str, ...]
     result: int | None
-    """The result, or None if the thread was killed during the call."""
+    """This is the result, or None if the thread was killed during the call."""
     error: str
-    """The name of the error, empty for success."""
-    entered: int  # nanoseconds
+    """This is the name of the error, empty for success."""
+    entered: int  # This time is in nanoseconds.
     left: int
     line: int
     answer: str = ""
-    """The text after the `=`, as strace printed it."""
+    """This is the text after the `=`, as strace printed it."""
     injected: bool = False
 
     @property
@@ -154,7 +154,7 @@ def parse(lines: Iterable[str]) -> Iterator[Event]:
             if found is None or found[0] != resumed[1]:
                 raise TraceError(f"line {number}: {resumed[1]} resumes nothing")
             name, text, entered, first = found
-            if resumed[2].startswith(_UNFINISHED):  # A signal has interrupted it again.
+            if resumed[2].startswith(_UNFINISHED):  # A signal has interrupted the call again.
                 begun[pid] = found
                 continue
             yield _call(pid, name, text + resumed[2], entered, first, now)
@@ -180,7 +180,8 @@ def _call(pid: int, name: str, text: str, entered: int, line: int, left: int | N
         left = entered + duration if left is None else left
     args, end = split_args(text)
     rest = text[end:].strip()
-    answer = rest[1:].strip() if rest.startswith("=") else ""  # Without `=` it never returned.
+    # Without `=`, the call never returned.
+    answer = rest[1:].strip() if rest.startswith("=") else ""
     number, failed = _NUMBER.match(answer), _ERROR.match(answer)
     base = 16 if answer.startswith("0x") else 8 if answer.startswith("0") else 10
     result, error = int(number[0], base) if number else None, failed[1] if failed else ""

@@ -44,7 +44,7 @@ class Fix:
     syncs: tuple[Missing, ...]
     left: Cut | None
     is_cut_short: bool = False
-    """Whether more syncs would help, and the search has only reached its limit."""
+    """This says whether more syncs would help, and the search has only reached its limit."""
 
 
 def blame(timeline: Timeline, cut: Cut, is_bad: IsBad) -> Blame:

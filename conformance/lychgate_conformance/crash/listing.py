@@ -32,7 +32,7 @@ _REPEATS_MAX = 10
 
 
 class Stage(enum.Enum):
-    """The kinds of crash states, in the order in which they are tried."""
+    """Names the kinds of crash states, in the order in which they are tried."""
 
     PREFIX = "prefixes of the calls"
     DURABLE = "states with only what is durable"
@@ -87,7 +87,7 @@ class Listing:
         self.coverage = Coverage()
         self.identities = Identities(self._replay)
         self.stage = Stage.PREFIX
-        """The stage of the state that was given last."""
+        """This is the stage of the state that was given last."""
 
     def __iter__(self) -> Iterator[tuple[Cut, CrashState]]:
         return ((cut, self._replay.files_of(tree)) for cut, _, tree in self.trees())

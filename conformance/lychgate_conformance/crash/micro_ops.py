@@ -202,7 +202,8 @@ class Node:
 
     number: int
     kind: OpKind
-    label: str  # It comes from the inode's first name, so it is the same in every interleaving.
+    # The label comes from the inode's first name, so it is the same in every interleaving.
+    label: str
     data: bytearray = field(default_factory=bytearray)
     entries: dict[str, int] = field(default_factory=dict)
     target: str = ""
@@ -215,7 +216,9 @@ class Node:
     base_size: int = 0
     base_entries: dict[str, int] = field(default_factory=dict)
     recorded_modes: tuple[tuple[int, int], ...] = ()
-    """The permissions of a real file, each with the length of the log when it got them."""
+    """This holds the permissions of a real file, each with the length of the log when
+    it got them.
+    """
 
     @property
     def first_name(self) -> str:
@@ -223,10 +226,10 @@ class Node:
 
 
 ROOT = 1
-"""The inode of the root directory."""
+"""This is the inode of the root directory."""
 
 NO_NAME = ""
-"""The old name of an inode that a rename has brought from elsewhere."""
+"""This is the old name of an inode that a rename has brought from elsewhere."""
 
 
 class Recorder:

@@ -51,29 +51,41 @@ class Model:
     name: str
     order: Order
     data_before_size: bool = False
-    """Whether the bytes of a write are durable before its size."""
+    """This says whether the bytes of a write are durable before its size."""
     torn_prefixes: bool = False
-    """Whether a file's last unsynced write may end at any byte, with its data or without."""
+    """This says whether a file's last unsynced write may end at any byte, with its data
+    or without.
+    """
     growth_in_floats: bool = False
-    """Whether even growth inside an allocated block enters the journal only after writeback."""
+    """This says whether even growth inside an allocated block enters the journal only after
+    writeback.
+    """
     zero_before_cut: bool = True
-    """Whether the tail of the last kept block is zeroed before the smaller size is durable."""
+    """This says whether the tail of the last kept block is zeroed before the smaller size is
+    durable.
+    """
     cut_is_whole: bool = False
-    """Whether the bytes that a truncation changes, and later ones, appear only together with it."""
+    """This says whether the bytes that a truncation changes, and later ones, appear only together
+    with it.
+    """
     atomic_rename: bool = True
     split_cross_rename: bool = False
-    """Whether a rename between directories is two independent steps."""
+    """This says whether a rename between directories is two independent steps."""
     frees_early: bool = False
-    """Whether another file may reuse a freed block before the freeing is durable."""
+    """This says whether another file may reuse a freed block before the freeing is durable."""
     replace_flushes: bool = False
-    """Whether a rename over an existing name waits for the bytes of what it moves."""
+    """This says whether a rename over an existing name waits for the bytes of what it moves."""
     replace_allocates: bool = False
-    """Whether such a rename waits only for the size of the file, whose bytes may still be NULs."""
+    """This says whether such a rename waits only for the size of the file, whose bytes may still be
+    NULs.
+    """
     fills: tuple[bytes, ...] = (NUL,)
     unit: int = BLOCK_BYTES
     lying_flush: bool = False
     hollow_syncs: bool = False
-    """Whether the sync of a directory may return 0 and do nothing, after one that failed."""
+    """This says whether the sync of a directory may return 0 and do nothing, after one
+    that failed.
+    """
 
     def forces(self, sync: Sync, log: Sequence[MicroOp]) -> bool:
         """Return True if a successful sync makes anything durable. `log` ends at the crash.
@@ -104,8 +116,8 @@ MODELS: dict[str, Model] = {
         PORTABLE,
         replace(PORTABLE, name="posix-min", torn_prefixes=False, atomic_rename=False),
         replace(PORTABLE, name="portable-stale", fills=(NUL, GARBAGE)),
-        # A new block is an unwritten extent until its bytes are there, and its size need not
-        # wait for that: NULs inside a new length, measured by `./dev litmus`.
+        # A new block is an unwritten extent until its bytes are there, and its size need not wait
+        # for that. So NULs can appear inside a new length, as `./dev litmus` has measured.
         Model("ext4-ordered", Order.JOURNAL),
         Model(
             "ext4-writeback",
@@ -139,10 +151,10 @@ FILE_SYSTEMS = {
     "xfs": MODELS["xfs"],
     "btrfs": MODELS["btrfs"],
 }
-"""The models that say on which real file systems a bug can happen."""
+"""These models say on which real file systems a bug can happen."""
 
 VERDICT_MODELS = {PORTABLE.name: PORTABLE, **FILE_SYSTEMS}
-"""The values of the option `--model`."""
+"""The option `--model` takes these values."""
 
 
 KNOBS: dict[str, dict[str, Any]] = {

@@ -50,12 +50,13 @@ class OrderedState:
     """Holds what is pending and what is durable after a prefix of the log."""
 
     meta: list[Meta] = field(default_factory=list)
-    needs: list[frozenset[int]] = field(default_factory=list)  # positions in `meta`
-    forced: set[int] = field(default_factory=set)  # positions in `meta`
+    needs: list[frozenset[int]] = field(default_factory=list)  # These are positions in `meta`.
+    forced: set[int] = field(default_factory=set)  # These are positions in `meta`.
     writes: dict[UnitKey, list[UnitWrite]] = field(default_factory=dict)
-    floor: Counts = field(default_factory=dict)  # forced index in `writes[...]`, plus 1
-    floating: set[int] = field(default_factory=set)  # positions in `meta`
-    lost: set[int] = field(default_factory=set)  # positions in `meta` that a failed sync lost
+    # Each value is the forced index in `writes[...]`, plus 1.
+    floor: Counts = field(default_factory=dict)
+    floating: set[int] = field(default_factory=set)  # These are positions in `meta`.
+    lost: set[int] = field(default_factory=set)  # A failed sync has lost these positions in `meta`.
     durable_blocks: dict[int, int] = field(default_factory=dict)
 
 
@@ -82,7 +83,8 @@ def read_log(disk: Recorder, upto: int, model: Model) -> OrderedState:
             if model.forces(op, log):
                 _force(state, op, model)
         elif isinstance(op, SyncFailed):
-            if op.reverted or model.order is not Order.ALL:  # After a kill the cache still has it.
+            # After a kill the cache still has the change.
+            if op.reverted or model.order is not Order.ALL:
                 _lose(state, op)
         elif isinstance(op, Meta):
             state.needs.append(frozenset(_needs(state, op, model)))

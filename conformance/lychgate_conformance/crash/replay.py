@@ -33,7 +33,7 @@ from lychgate_conformance.crash.models import NUL
 from lychgate_conformance.crash.state import Content, CrashState, content_of, groups_of
 
 Entry = tuple[int, str]
-"""A directory and a name in it."""
+"""An entry is a directory and a name in it."""
 
 _CACHE_BYTES = 64 << 20
 
@@ -70,18 +70,18 @@ class Replayer:
         self.disk = disk
         self.changes = [it for op in disk.log if isinstance(op, Change) for it in _halves(op)]
         self.moments = [0, *(end for _, end in calls(disk.log))]
-        """The lengths of the log between two calls."""
+        """These are the lengths of the log between two calls."""
         self.reports = [op.index + 1 for op in disk.log if isinstance(op, Ack)]
-        """The moments just after each acknowledgement."""
+        """These are the moments just after each acknowledgement."""
         self.of_file: defaultdict[int, list[int]] = defaultdict(list)
         self.of_entry: defaultdict[Entry, list[int]] = defaultdict(list)
         self._indexes = [op.index for op in self.changes]
         self._sizes: defaultdict[int, list[int]] = defaultdict(list)
         self._pages: defaultdict[int, dict[int, list[int]]] = defaultdict(dict)
         self.names = {n: set(it.base_entries) for n, it in disk.nodes.items()}
-        """Every name that a directory has ever had."""
+        """This holds every name that a directory has ever had."""
         self.bytes_built = 0
-        """A measure of the work that was done, for callers with a budget."""
+        """This measures the work that was done, for callers with a budget."""
         self._built: dict[Image, tuple[bytes, bytes]] = {}
         self._built_bytes = 0
         for number, op in enumerate(self.changes):

@@ -47,9 +47,9 @@ class CrashState:
     """Each group holds the positions of the paths that are hard links to one inode."""
     hidden: Mapping[str, bytes] = field(default_factory=dict, compare=False, hash=False)
     modes: Mapping[str, int] = field(default_factory=dict, compare=False, hash=False)
-    """The permissions of paths, where they are known."""
+    """This holds the permissions of paths, where they are known."""
     special: tuple[str, ...] = field(default=(), compare=False, hash=False)
-    """The sockets and FIFOs of a real directory, which are not among `paths`."""
+    """These are the sockets and FIFOs of a real directory, which are not among `paths`."""
 
     def __post_init__(self) -> None:
         assert len(self.paths) == len(self.contents), "one content per path"

@@ -90,9 +90,9 @@ class CrashStates:
 
     families: list[Family]
     choices: int
-    """The number of legal choices, before equal states are merged."""
+    """This is the number of legal choices, before equal states are merged."""
     partial: str = ""
-    """What was left out, or "" if the set is complete."""
+    """This says what was left out. It is empty if the set is complete."""
 
     def states(self) -> Iterator[CrashState]:
         """Yield the distinct crash states."""

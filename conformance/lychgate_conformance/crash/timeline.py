@@ -68,14 +68,16 @@ class Timeline:
         self._order(range(len(replay.changes)))
         syncs = _Syncs(self)
         self.settled_at = {it: syncs.settled_at.get(it, NEVER) for it in self.numbers}
-        """The first moment at which a change is durable, or was discarded by a failed sync."""
+        """This holds the first moment at which a change is durable, or was discarded by a failed
+        sync.
+        """
         self.discarded = syncs.discarded
 
     def _order(self, numbers: Iterable[int]) -> None:
         self.numbers = sorted(numbers)
-        """The changes that a crash may lose."""
+        """These are the changes that a crash may lose."""
         self._all_settled_at: list[int] = []
-        """For each change, the moment at which it and all earlier ones are settled."""
+        """For each change, this has the moment at which it and all earlier ones are settled."""
         self.needs: defaultdict[int, list[int]] = defaultdict(list)
         self.needed_by: defaultdict[int, list[int]] = defaultdict(list)
         pairs = [*_page_rules(self), *_metadata_rules(self, self._floating)]

@@ -1,4 +1,4 @@
-"""The engine's disk backend with one patched module, for mutants that have its layout of files.
+"""This module patches one module of the disk backend, for mutants that have its file layout.
 
 A mutant may run in a process that also uses the real engine. So it gets copies of `lychgate.core`
 and `lychgate.disk` under other names, and shares only the rest, such as records and errors.

@@ -90,7 +90,7 @@ class TakeLease:
 
 @dataclass(frozen=True, slots=True)
 class Finish:
-    """`kind` is ack, retry or quarantine. The result is a word such as OK."""
+    """`kind` is ack, retry or quarantine. The result is a name such as OK."""
 
     kind: str
     seq: int

@@ -47,9 +47,9 @@ class Question(NamedTuple):
 
 class CheckerAnswer(NamedTuple):
     problem: str
-    """What is wrong. It is empty if the state is good."""
+    """This says what is wrong. It is empty if the state is good."""
     repaired: tuple[str, ...] = ()
-    """The paths that the checker has changed in a good state."""
+    """These are the paths that the checker has changed in a good state."""
 
 
 @dataclass(frozen=True, slots=True)

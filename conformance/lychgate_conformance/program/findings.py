@@ -35,18 +35,18 @@ class Finding:
     file_systems: list[str]
     fix: Fix
     proof: int = 0
-    """The number of crash states that were judged with the fix. None of them was bad."""
+    """This is the number of crash states that were judged with the fix. None of them was bad."""
     cause: str = ""
     advice: str = (
         "No fsync alone prevents this. Replace the file by a rename, or order the changes so that "
         "a reader can use the files after every step."
     )
-    """What to do if no sync helps."""
+    """This says what to do if no sync helps."""
     paths: list[str] = field(default_factory=list)
     first_cut: tuple[ProgramRun, Cut] | None = None
     """If `run` is a recovery, this is the power cut from which it recovered."""
     replay: str = ""
-    """The command that shows this finding again."""
+    """This is the command that shows this finding again."""
 
     def calls(self) -> list[dict[str, Any]]:
         """Return the calls that the example loses, and the last call before the power cut."""
@@ -139,7 +139,7 @@ class CrashVerdict:
     findings: list[Finding] = field(default_factory=list)
     states: int = 0
     files: int = 0
-    """The number of changed files that were judged."""
+    """This is the number of changed files that were judged."""
     during_recovery: int = 0
     coverage: Coverage = field(default_factory=Coverage)
     not_judged: list[str] = field(default_factory=list)

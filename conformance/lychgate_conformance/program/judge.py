@@ -82,7 +82,7 @@ class MoveRule:
         self._inode = before.image.inode if before.image else None
         base = source.versions[before.grown_from]
         self._arrival = replay.issued(base.begin) if base.how is How.RENAMED else None
-        """The rename that brought the file here. If that is lost, the file has its former name."""
+        """This rename brought the file here. If it is lost, the file has its former name."""
         self.path = source.path
         self.changes = source.changes.union(*(it.changes for it in self._copies))
 

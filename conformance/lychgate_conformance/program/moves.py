@@ -65,7 +65,7 @@ class Moves:
         named = (op for op in writes if op.inode in self._named)
         stretches = groupby(named, lambda op: op.inode)
         self._stretches = [(list(ops)[-1].index, inode) for inode, ops in stretches]
-        """Each stretch of writes to one inode, with its last position in the log."""
+        """This holds each stretch of writes to one inode, with its last position in the log."""
         self._by_content: defaultdict[int, list[tuple[int, int]]] = defaultdict(list)
         for inode, last in {inode: last for last, inode in self._stretches}.items():
             self._by_content[hash(bytes(run.replay.disk.nodes[inode].data))].append((last, inode))

@@ -87,11 +87,11 @@ class ProgramRun:
 
     recording: Recording
     files: Path
-    """The directory whose files are looked at."""
+    """This is the directory whose files are looked at."""
     is_ignored: Ignored
     exit_code: int = 0
     has_mapped: bool = False
-    """Whether the program has written through a shared map."""
+    """This says whether the program has written through a shared map."""
     earlier_reports: tuple[str, ...] = ()
     """For a recovery, these are the reports of the run that the first power cut has ended."""
 

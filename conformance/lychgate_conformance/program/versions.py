@@ -54,7 +54,7 @@ class Version:
     how: How
     image: Image | None
     grown_from: int
-    """The number of the version to which this one only appends, or else its own number."""
+    """This is the number of the version to which this one only appends, or else its own number."""
 
 
 class PathHistory:
@@ -64,9 +64,9 @@ class PathHistory:
         self.path = path
         self.versions = [Version(0, 0, How.START, None, 0)]
         self.changes: set[int] = set()
-        """The changes that decide what the path holds after a crash."""
+        """These changes decide what the path holds after a crash."""
         self.overwritten: dict[int, int] = {}
-        """The inodes that were changed in place, each with the moment of the first such change."""
+        """This maps each inode that was changed in place to the moment of the first such change."""
         self._replay, self._logs = replay, logs
         self._of_inode: defaultdict[int | None, list[int]] = defaultdict(list)
         self._of_size: defaultdict[int, list[int]] = defaultdict(list)

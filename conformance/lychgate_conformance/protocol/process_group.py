@@ -82,7 +82,8 @@ class ProcessGroup:
     def kill_leader(self) -> None:
         """Send SIGKILL to the adapter alone, and wait until it has ended."""
         if self.poll() is None:
-            os.kill(self.pid, signal.SIGKILL)  # It is not reaped yet, so the id is still its own.
+            # The process is not reaped yet, so the id is still its own.
+            os.kill(self.pid, signal.SIGKILL)
             self.wait()
 
     def wait(self, timeout: float | None = None) -> int:

@@ -329,7 +329,8 @@ class Session:
         while self.group.poll() is None:
             if time.monotonic() > deadline:
                 raise self._finding("does-not-end", "it still runs after the end of its input")
-            if self.pipes.has_line() and not self._open:  # It may still have replies to write.
+            # The adapter may still have replies to write.
+            if self.pipes.has_line() and not self._open:
                 raise self._finding("unrequested", "lines after the end of its input")
             time.sleep(0.001)
         left = self.group.leftovers()

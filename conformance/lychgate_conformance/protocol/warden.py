@@ -1,4 +1,4 @@
-"""`python warden.py USER SECONDS COMMAND...`: run a server, and leave no process of it behind.
+"""`python warden.py USER SECONDS COMMAND...` runs a server, and leaves no process of it behind.
 
 The warden adopts every orphan of the server, so not even a daemon escapes. When its standard
 input ends, which also happens if the suite is killed, it sends SIGTERM and waits for SECONDS. Then
@@ -34,7 +34,7 @@ def _start(user: str, command: list[str]) -> int:
             os.setgroups([])
             os.setgid(account.pw_gid)
             os.setuid(account.pw_uid)
-        for number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores these.
+        for number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores these signals.
             signal.signal(number, signal.SIG_DFL)
         os.execvp(command[0], command)
     except OSError as error:

@@ -1,1 +1,1 @@
-"""Control stores: they have no bug, and the mutants are patches of them."""
+"""These control stores have no bug, and the mutants are patches of them."""

@@ -1,4 +1,4 @@
-"""The disk backend with hooks, through which a mutant changes its files around the opening."""
+"""This disk backend has hooks, through which a mutant changes its files around the opening."""
 
 from __future__ import annotations
 

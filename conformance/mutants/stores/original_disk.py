@@ -1,4 +1,4 @@
-"""Rage's disk backend as it was published, with its bugs. It is a test subject for the suite.
+"""This is Rage's disk backend as it was published, with its bugs, as a test subject for the suite.
 
 The dead-letter store takes the steps of the design discussion in github.com/rage-rb/rage. The WAL
 behaves as the implementation did in December 2026. The suite must report each bug once, and must

@@ -1,4 +1,4 @@
-"""IoTSharp's DurableDeliveryQueue as its README describes it. It is a test subject for the suite.
+"""This is IoTSharp's DurableDeliveryQueue as its README describes it, as a subject for the suite.
 
 It counts retries, rejects a long reason, gives no receipts and cannot list its items. None of that
 is a bug. Comments that begin with "Bug" mark the two that its implementation had in December 2026.
@@ -18,9 +18,10 @@ from typing import Any, ClassVar
 
 from examples.sqlite_queue import QueueError
 
-_HEAD = struct.Struct("<3sBBQII")  # magic, version, type, sequence, length, CRC
-_STATE = struct.Struct("<BIQ")  # state, retries, deadline
-_MANIFEST = struct.Struct("<QQQ")  # generation, records of the snapshot, highest sequence
+_HEAD = struct.Struct("<3sBBQII")  # The fields are magic, version, type, sequence, length, CRC.
+_STATE = struct.Struct("<BIQ")  # The fields are state, retries, deadline.
+# The fields are generation, records of the snapshot, highest sequence.
+_MANIFEST = struct.Struct("<QQQ")
 _MAGIC, _FOOTER = b"DDQ", b"DONE"
 _ENQUEUE, _EVENT = 1, 2
 _WAITING, _CLAIMED, _QUARANTINED, _ACKED = range(4)
@@ -53,7 +54,9 @@ def _write(path: Path, mode: str, data: bytes) -> None:
 
 
 class OriginalQueue:
-    """A segmented log of events, which is compacted into a new generation when it is full."""
+    """This queue has a segmented log of events, and compacts it into a new generation when it is
+    full.
+    """
 
     claims: ClassVar[Mapping[str, object]] = {
         "profile": "delivery",

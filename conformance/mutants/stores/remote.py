@@ -88,7 +88,8 @@ class RemoteStore:
     def __init__(self, path: str, prefix: str = "", fsync_frequency: float = 0.0) -> None:
         self.name = f"{os.path.abspath(path)}/{prefix}"
         self.connection: socket.socket | None = None
-        RemoteStore.transact(self, lambda state: None)  # raises if nobody can reach it
+        # This raises if nobody can reach the server.
+        RemoteStore.transact(self, lambda state: None)
 
     @staticmethod
     @contextmanager

@@ -100,7 +100,7 @@ class DeliveryQueue:
         caller = self._latest_caller = object()
 
         def call() -> R:
-            with self._turn:  # The thread of a cancelled call may still have it.
+            with self._turn:  # The thread of a cancelled call may still have the turn.
                 if self._latest_caller is not caller:  # A later call has overtaken a cancelled one.
                     raise asyncio.CancelledError
                 return method(*args)

@@ -175,7 +175,8 @@ class ItemIndex:
             self._ready = [s for s, item in self.items.items() if item.available(now_ms)]
         self._latest_ms = now_ms
         while self._timed and self._timed[0][0] <= now_ms:
-            heappush(self._ready, self._timed[0][1])  # First, so that no interrupt loses the item.
+            # This comes first, so that no interrupt loses the item.
+            heappush(self._ready, self._timed[0][1])
             heappop(self._timed)
         while self._ready:
             item = self.items.get(self._ready[0])

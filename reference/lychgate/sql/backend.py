@@ -53,7 +53,7 @@ class _Caller:
     id: str
     lock: Lock  # Calls that begin or end claims take turns.
     tokens: dict[str, int] = field(default_factory=dict)
-    is_worker: bool = False  # It sends heartbeats.
+    is_worker: bool = False  # A worker sends heartbeats.
     owns_new_tasks: bool = False
     may_have_unknown_claims: bool = False
     heartbeat_due: float = -math.inf  # This is a time of the monotonic clock.

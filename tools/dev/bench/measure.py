@@ -36,7 +36,7 @@ CHILD_TIMEOUT_S = 900.0
 
 @dataclass(frozen=True, slots=True)
 class Figure:
-    """One line of the table: `value` and `reference_value`, both in `unit` (seconds or bytes)."""
+    """A figure is one line of the table. Both of its values are in `unit` (seconds or bytes)."""
 
     what: str
     value: float
@@ -50,7 +50,7 @@ class Figure:
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
-    """The median seconds of both sides, and the median ratio of the rounds."""
+    """Holds the median seconds of both sides, and the median ratio of the rounds."""
 
     first: float
     second: float
@@ -108,7 +108,7 @@ def together(action: Callable[[], object], callers: int, calls: int) -> tuple[fl
 
 @dataclass(frozen=True, slots=True)
 class ChildRun:
-    """The time and the peak memory that a child process reports for its job."""
+    """Holds the time and the peak memory that a child process reports for its job."""
 
     seconds: float
     peak_bytes: int

@@ -102,7 +102,7 @@ def _procrastinate(url: str, concurrency: int, count: int) -> Iterator[Side]:
 @contextmanager
 def _pgqueuer(url: str, concurrency: int, count: int, is_limited: bool = True) -> Iterator[Side]:
     module = import_module("pgqueuer")
-    # It is much slower through psycopg. asyncpg reads a URL in another way.
+    # The peer is much slower through psycopg. asyncpg reads a URL in another way.
     parts = import_module("psycopg.conninfo").conninfo_to_dict(url)
     connect = partial(
         import_module("asyncpg").create_pool,
@@ -110,7 +110,7 @@ def _pgqueuer(url: str, concurrency: int, count: int, is_limited: bool = True) -
         database=parts["dbname"],
         server_settings={"options": parts["options"]},
     )
-    batch = max(1, concurrency // 2)  # It demands room for two batches.
+    batch = max(1, concurrency // 2)  # The peer demands room for two batches.
     limits = {"batch_size": batch, "max_concurrent_tasks": 2 * batch} if is_limited else {}
 
     async def one_round() -> float:

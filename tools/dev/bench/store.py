@@ -40,7 +40,7 @@ _BIG_ROUNDS = 3  # An operation that takes seconds gets only this many rounds.
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """How much to measure, and where. `note` shows what is under way."""
+    """A plan says how much to measure, and where. `note` shows what is under way."""
 
     directory: Path
     size: int  # A large store has this many records.

@@ -142,7 +142,7 @@ def _record(name: str, target: Target, explorer: Explorer, rounds: int, director
 
 
 class _Ended:
-    """A process that is ended by `close`."""
+    """Wraps a process, so that `close` ends it."""
 
     def __init__(self, target: Target) -> None:
         self.host = target.new_process()

@@ -15,7 +15,7 @@ from typing import Literal
 
 @dataclass(frozen=True)
 class Rules:
-    """What the judge must know about the store and the limits."""
+    """Holds what the judge must know about the store and the limits."""
 
     atomic: bool = True  # This is False on disk, where a task moves to the dead tasks in two steps.
     crashes_max: int = 3

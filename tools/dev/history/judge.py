@@ -36,7 +36,7 @@ class Rejected(AssertionError):
 
 
 class Life(NamedTuple):
-    """A state of OneTask.tla, which explains the fields."""
+    """A life is a state of OneTask.tla, which explains the fields."""
 
     place: str
     due: bool
@@ -59,7 +59,9 @@ class Guess(NamedTuple):
 
 
 class Causes(NamedTuple):
-    """The facts from the history that decide which hidden steps a task may take at one moment."""
+    """Holds the facts from the history that decide which hidden steps a task may take at one
+    moment.
+    """
 
     workers: frozenset[str]
     silent: frozenset[str]

@@ -56,7 +56,7 @@ class Piece:
     """Holds the part of a write that falls into one block."""
 
     write: int
-    """The write's place in its window."""
+    """This is the write's place in its window."""
     block: int
     start: int
     data: bytes
@@ -67,12 +67,14 @@ class Window:
     """Holds the writes between two flushes."""
 
     durable: int
-    """The number of writes in the log before this window."""
+    """This is the number of writes in the log before this window."""
     writes: tuple[Write, ...]
     done: tuple[int, ...]
-    """The number of steps that had returned at the start of the window, and at each write."""
+    """This is the number of steps that had returned at the start of the window, and at
+    each write.
+    """
     last: int
-    """The number of steps that had returned at the end of the window."""
+    """This is the number of steps that had returned at the end of the window."""
 
     def moments(self, kept: Sequence[Piece]) -> range:
         """Return the numbers of steps after which a crash can leave an image with these pieces."""

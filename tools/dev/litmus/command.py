@@ -84,7 +84,8 @@ def run(args: argparse.Namespace) -> int:
     if any(one.outside for one in runs):
         code = ExitCode.SHORT
     complete = not any(lacking.values())
-    if args.write and complete:  # before anything is printed, in case nobody reads it to the end
+    # We write before we print, in case nobody reads the output to the end.
+    if args.write and complete:
         page.write(Path(args.write), page.data(runs, bounds), PROGRAMS)
     _print(runs, bounds, lacking, code, args)
     if args.write and not complete:

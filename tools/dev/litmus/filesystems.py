@@ -20,15 +20,19 @@ class FileSystem:
     name: str
     kind: str
     model: str
-    """The file-system model that must allow every state found here."""
+    """This file-system model must allow every state that is found here."""
     in_portable: bool
-    """Whether `portable`, the default file-system model, must allow those states as well."""
+    """This says whether `portable`, the default file-system model, must allow those
+    states as well.
+    """
     size: int
     mkfs: tuple[str, ...]
     package: str
     options: str = ""
     commits_apart: bool = False
-    """Whether it takes a special call to commit metadata without the data, as on btrfs."""
+    """This says whether it takes a special call to commit metadata without the data, as
+    on btrfs.
+    """
 
 
 _EXT4 = (

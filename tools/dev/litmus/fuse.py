@@ -67,9 +67,11 @@ class _Ask(IntEnum):
 
 
 _NO_ANSWER = {_Ask.FORGET, _Ask.BATCH_FORGET, _Ask.INTERRUPT}
-_HEADER = struct.Struct("<IIQQIIIHH")  # length, request, unique, node, uid, gid, pid, extra, pad
-_ANSWER = struct.Struct("<IiQ")  # length, -errno, unique
-_RANGE = struct.Struct("<QQIIQII")  # handle, offset, size, flags, lock owner, flags, pad
+# The fields are length, request, unique, node, uid, gid, pid, extra, pad.
+_HEADER = struct.Struct("<IIQQIIIHH")
+_ANSWER = struct.Struct("<IiQ")  # The fields are length, -errno, unique.
+# The fields are handle, offset, size, flags, lock owner, flags, pad.
+_RANGE = struct.Struct("<QQIIQII")
 _ATTRIBUTES = struct.Struct("<QIIQQQQQQ10I")
 _INIT = struct.Struct("<IIIIHHIIHHIIH22x")
 _MINOR_MAX = 31

@@ -49,7 +49,7 @@ GROUPS = tuple(_read(Path(__file__).with_name("handbook.txt").read_text(encoding
 """Each table has a title and its expectations."""
 
 PROGRAMS = tuple(dict.fromkeys(it.program for _, group in GROUPS for it in group))
-"""The programs that the tables refer to."""
+"""The tables refer to these programs."""
 
 
 def portable(litmus: Litmus) -> list[str]:

@@ -27,7 +27,7 @@ class SeenState:
     """Holds the files that were found in a crash image."""
 
     files: CrashState | str
-    """The files, or the reason why the file system could not read the image."""
+    """These are the files, or the reason why the file system could not read the image."""
     moments: dict[int, str]
     """Maps the number of steps that had returned to the writes that the crash kept."""
 
@@ -39,11 +39,11 @@ class VariantResult:
     program: str
     variant: str
     images: int
-    """The number of different images whose files are known."""
+    """This is the number of different images whose files are known."""
     mounts: int
-    """The number of images that were mounted. An earlier mount determined the others."""
+    """This is the number of images that were mounted. An earlier mount determined the others."""
     untried: int
-    """The number of choices of writes for which there was no time."""
+    """This is the number of choices of writes for which there was no time."""
     states: tuple[SeenState, ...]
 
 
@@ -73,7 +73,9 @@ class DriverEnd:
 
     seconds: float
     error: UserError | None
-    """Why it ended early. Code 2 means that this machine cannot run it, and 3 that it failed."""
+    """This says why the job ended early. Code 2 means that it cannot run here, and 3 that it
+    failed.
+    """
 
 
 @contextmanager

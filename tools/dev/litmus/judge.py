@@ -24,13 +24,13 @@ class Outside:
     model: str
     variant: str
     steps_done: int
-    """How many steps of the program had returned."""
+    """This many steps of the program had returned."""
     state: str
     writes_kept: str
     allowed: tuple[str, ...]
-    """The states that the model allows, or the first few if there are many."""
+    """These are the states that the model allows, or the first few if there are many."""
     model_bounded: str
-    """What was left out of the model's states, if anything."""
+    """This says what was left out of the model's states, if anything."""
 
 
 @dataclass(slots=True)
@@ -43,11 +43,11 @@ class LitmusVerdict:
     mounts: int = 0
     untried: int = 0
     seen: set[str] = field(default_factory=set)
-    """The states that were seen after the last step."""
+    """These are the states that were seen after the last step."""
     modelled: set[str] = field(default_factory=set)
-    """The states that the file-system model allows after the last step."""
+    """These are the states that the file-system model allows after the last step."""
     unseen: set[str] = field(default_factory=set)
-    """The modelled states that were never seen."""
+    """These are the modelled states that were never seen."""
     outside: list[Outside] = field(default_factory=list)
 
 

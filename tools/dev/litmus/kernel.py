@@ -16,7 +16,7 @@ _REC_PRIVATE = 0x4000 | 0x40000
 _CLONE_NEWNS = 0x20000
 _DETACH = 2
 _PR_SET_PDEATHSIG = 1
-_SYNC_RANGE_ALL = 1 | 2 | 4  # wait before, write, wait after
+_SYNC_RANGE_ALL = 1 | 2 | 4  # The flags mean: wait before, write, and wait after.
 
 _LOOP_CTL_GET_FREE = 0x4C82
 _LOOP_CONFIGURE = 0x4C0A
@@ -111,7 +111,7 @@ class Loop:
         self._fd = os.open(self.node, os.O_RDWR | os.O_CLOEXEC)
         file = os.open(backing, os.O_RDWR | os.O_CLOEXEC)
         try:
-            info = bytearray(232)  # struct loop_info64
+            info = bytearray(232)  # This is a struct loop_info64.
             struct.pack_into("<I", info, 52, _LO_AUTOCLEAR | _LO_DIRECT_IO)
             fcntl.ioctl(self._fd, _LOOP_CONFIGURE, struct.pack("<II", file, 0) + info + bytes(64))
         finally:

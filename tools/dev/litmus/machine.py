@@ -97,6 +97,7 @@ def _remove(place: Path) -> None:
 def _unmount(place: Path) -> None:
     try:
         kernel.unmount(str(place))
-    except OSError:  # It is in use or has shut down, so we detach it and let its last user free it.
+    # The file system is in use or has shut down, so we detach it and let its last user free it.
+    except OSError:
         with suppress(OSError):
             kernel.unmount(str(place), lazily=True)

@@ -80,7 +80,7 @@ def between(variant: str, system: FileSystem, seed: str) -> Callable[[MountedDir
 def set_up(directory: MountedDirectory, start: CrashState) -> None:
     """Put a program's first files and the unrelated file on a new file system, durably."""
     for name in _NOT_OURS & set(os.listdir(directory.root)):
-        os.rmdir(directory.root / name)  # lost+found
+        os.rmdir(directory.root / name)  # This removes lost+found.
     start.write_to(directory.root)
     directory.other_fsync()
     directory.sync_all()

@@ -137,7 +137,7 @@ def run(args: argparse.Namespace) -> int:
                 if not args.json:
                     progress.clear()
                     print(_line(result), flush=True)
-        except KeyboardInterrupt:  # It came between two parts, or while a finding was shrunk.
+        except KeyboardInterrupt:  # Ctrl-C came between two parts, or while a finding was shrunk.
             return _report(args, results, len(parts), True)
     interrupted = any(result.interrupted for result in results)
     return _report(args, results, len(parts), interrupted)

@@ -30,18 +30,18 @@ _LOOPS = 1_000_000
 
 @dataclass(frozen=True, slots=True)
 class Rates:
-    """The measured rates, in crash states for each second of processor time."""
+    """Holds the measured rates, in crash states for each second of processor time."""
 
     images: int
     recoveries: int
     first_pass: float
-    """The rate while the cache of recoveries fills."""
+    """This is the rate while the cache of recoveries fills."""
     remembered: float
-    """The rate when every recovery is in the cache."""
+    """This is the rate when every recovery is in the cache."""
     cold: float
-    """The rate when every crash state is recovered as a whole."""
+    """This is the rate when every crash state is recovered as a whole."""
     loops: float
-    """The millions of iterations of an empty loop in a second."""
+    """These are the millions of iterations of an empty loop in a second."""
 
 
 def measure(workload: str = WORKLOAD) -> Rates:

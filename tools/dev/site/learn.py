@@ -28,7 +28,7 @@ _EVERYWHERE = "any POSIX file system"
 
 @dataclass
 class Section:
-    """A heading and the text below it, as the search index needs them."""
+    """A section is a heading and the text below it, as the search index needs them."""
 
     anchor: str
     title: str
@@ -38,7 +38,7 @@ class Section:
 
 @dataclass(frozen=True)
 class Page:
-    """A page as HTML. `source` is its Markdown file, if it has one."""
+    """Holds a page as HTML. `source` is its Markdown file, if it has one."""
 
     source: str
     name: str

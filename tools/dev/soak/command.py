@@ -55,7 +55,7 @@ CLOCK_SLACK_S = 0.1
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """The size of one round. The first task kills every worker that runs it."""
+    """Holds the size of one round. The first task kills every worker that runs it."""
 
     tasks: int = 200
     workers: int = 3
@@ -64,7 +64,7 @@ class Plan:
 
 
 class Fleet:
-    """The worker processes. One that has ended is replaced."""
+    """Holds the worker processes, and replaces each one that has ended."""
 
     """Starts the worker processes, and replaces each one that ends."""
 

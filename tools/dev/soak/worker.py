@@ -32,7 +32,7 @@ MAX_RETRIES, RETRY_S = 2, 0.3
 
 
 class Recorder(SystemClock, threading.local):
-    """The clock of the worker, which remembers its last two readings in each thread."""
+    """This clock of the worker remembers its last two readings in each thread."""
 
     readings = (0.0, 0.0)
 

@@ -26,7 +26,7 @@ SIDES: dict[str, Callable[[Graph, str], EngineBinding]] = {
     "MCLock": dead_letters.DeadLettersBinding,
     "MCDeadTasks": dead_letters.DeadLettersBinding,
 }
-"""The binding of each root module. It is called with the graph and the configuration's text."""
+"""This maps each root module to its binding, which gets the graph and the configuration's text."""
 
 MACHINES = {
     "DeadLetter": "derived.test_dead_letter:DeadLetter",

@@ -15,7 +15,7 @@ class Mismatch(Exception):
 
 
 class World(Protocol):
-    """A running engine, which is in one state of the graph and can follow an edge from there."""
+    """A world is a running engine that is in one state of the graph and can follow an edge."""
 
     def step(self, source: int, action: str, target: int) -> None:
         """Take the step in the engine. Raise `Mismatch` if it cannot take that step."""
@@ -80,7 +80,7 @@ class EngineBinding(ABC):
 
 
 View = Mapping[str, object]
-"""The parts of a state that are compared, by name, in a form that engine and model share."""
+"""A view has the compared parts of a state, by name, in a form that engine and model share."""
 
 
 def compare_views(engine: View, model: View) -> None:

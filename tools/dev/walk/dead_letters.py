@@ -60,7 +60,7 @@ SYSTEM_CALLS = {
     "FsyncDir": ("fsync_dir", PATH),
     "CloseCopy": ("close", COPY),
 }
-"""For each step of the model, the method of the port and the file that it touches."""
+"""This maps each step of the model to the method of the port and the file that it touches."""
 
 _RAISING = ("Fail", "FailToLock", "FsyncFails")
 _FAILURES = (*_RAISING, "FailToUnlock", "FailToTidy")
@@ -81,7 +81,7 @@ def bytes_of(cells: Cells) -> bytes:
 
 
 class _Port:
-    """The port of one call. It remembers what the call has open, and can disturb one step."""
+    """This port serves one call. It remembers what the call has open, and can disturb one step."""
 
     def __init__(self, fs: SimFs, attempts: int) -> None:
         self._fs = fs
@@ -137,7 +137,7 @@ def _run(fs: Fs, kind: str, record: str) -> object:
 
 
 class _Call:
-    """One call of the core, which is paused before its next system call."""
+    """Holds one call of the core, which is paused before its next system call."""
 
     def __init__(self, fs: SimFs, attempts: int, job: Mapping[str, Any]) -> None:
         self.port = _Port(fs, attempts)
@@ -185,7 +185,7 @@ def _removal(fs: Fn, record: str) -> Removal:
 
 
 class _World:
-    """The core in one state of the graph."""
+    """Holds the core in one state of the graph."""
 
     def __init__(self, model: DeadLettersBinding, state: int) -> None:
         self._model, self._value = model, model.value

@@ -30,7 +30,7 @@ from lychgate_tools.tlc.values import Value, mapping, parse, render
 from lychgate_tools.ui import ExitCode, UserError
 
 Signatures = Mapping[str, Sequence[str]]
-"""For each action, the TLA+ sets from which its arguments come."""
+"""This maps each action to the TLA+ sets from which its arguments come."""
 
 _FORMAT = 1
 _LABELLED = "WithArguments"
@@ -42,7 +42,9 @@ _ESCAPE = re.compile(r"\\(.)")
 
 @dataclass
 class Graph:
-    """A state graph. States are numbered from 0, and `edges[s]` has pairs (action, target)."""
+    """Holds a state graph. States are numbered from 0, and `edges[s]` has pairs
+    (action, target).
+    """
 
     variables: tuple[str, ...]
     texts: dict[str, list[str]]
@@ -123,7 +125,8 @@ def _from_tlc(modules: Mapping[str, str], root: str, config: str) -> Graph:
         task = TlcTask(
             modules=modules,
             root=root,
-            config=cfg.parse(config).checking(frozenset()),  # `lychgate check` checks properties
+            # `lychgate check` checks the properties.
+            config=cfg.parse(config).checking(frozenset()),
             deadlock=False,
             memory="2g",
             extra=("-dump", "dot,actionlabels", str(dump), "-userFile", str(printed)),

@@ -25,7 +25,7 @@ Edge = tuple[int, str, int]
 
 @dataclass
 class TourResult:
-    """The result of a walk over one graph.
+    """Holds the result of a walk over one graph.
 
     If a path has failed, `failure` has its edges and a message, and `error` has the exception.
     """

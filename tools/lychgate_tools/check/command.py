@@ -124,10 +124,10 @@ def run(args: argparse.Namespace) -> int:
 
 @dataclass(frozen=True)
 class _Dead:
-    """The actions that no quick model takes, and the clauses that none of them reaches."""
+    """Holds the actions that no quick model takes, and the clauses that none of them reaches."""
 
-    actions: Sequence[tuple[str, str]] = ()  # module and action
-    clauses: Sequence[tuple[str, str]] = ()  # property and place
+    actions: Sequence[tuple[str, str]] = ()  # Each pair is a module and an action.
+    clauses: Sequence[tuple[str, str]] = ()  # Each pair is a property and a place.
 
     def lines(self) -> list[str]:
         return [
@@ -141,13 +141,13 @@ class _Dead:
 
 @dataclass(frozen=True)
 class _Scope:
-    """The specification, the TLC and the models that a verdict is about."""
+    """Holds the specification, the TLC and the models that a verdict is about."""
 
     spec: Spec
     tools: Toolchain
     models: Sequence[TlcModel]
     chosen: Sequence[TlcModel]
-    finds_dead_actions: bool  # this needs the steps of all quick models
+    finds_dead_actions: bool  # This needs the steps of all quick models.
 
     @property
     def left_out(self) -> list[TlcModel]:
@@ -338,7 +338,7 @@ def _print_trace(scope: _Scope, result: ModelResult, as_json: bool) -> int:
 
 
 def _write_page(args: argparse.Namespace, spec: Spec, result: ModelResult) -> None:
-    from lychgate_tools.page import from_tlc, output  # nobody else needs the simulator
+    from lychgate_tools.page import from_tlc, output  # Only this option needs the simulator.
 
     if not result.verdict.trace:
         print(f"There is no counterexample, so {args.page} was not written.", file=sys.stderr)

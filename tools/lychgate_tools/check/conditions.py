@@ -45,7 +45,7 @@ _REACHED = re.compile(r'<<"lychgate reached", (\d+)>>')
 
 @dataclass(frozen=True)
 class Clause:
-    """One claim of a property, and what must be true before that claim says anything."""
+    """A clause is one claim of a property, with what must be true before it says anything."""
 
     property: str
     place: TextSpan
@@ -64,7 +64,9 @@ class Clause:
 
 @dataclass(frozen=True)
 class Reach:
-    """The clauses of a model's properties, and those whose condition the model has reached."""
+    """Holds the clauses of a model's properties, and those whose condition the model
+    has reached.
+    """
 
     clauses: tuple[Clause, ...] = ()
     reached: frozenset[Clause] = frozenset()

@@ -21,15 +21,15 @@ _VARIABLE = re.compile(r"^/\\ (\w+) = (.*(?:\n +.*)*)", re.M)
 _EMPTY = ("{}", "<<>>")  # Sets and sequences of every kind take these values.
 _START_IN_STATES = 3_000  # TLC visits about this many states in the time that it needs to start.
 # These two shares are rough averages over the examples in docs/mutate.md.
-_SEARCH_REPEATED = 0.1  # how much of the control's search the helper repeats for one mutant
-_LEFT_FOR_LIVENESS = 0.3  # how many mutants no safety property notices
+_SEARCH_REPEATED = 0.1  # The helper repeats this share of the control's search for one mutant.
+_LEFT_FOR_LIVENESS = 0.3  # No safety property notices this share of the mutants.
 
 
 @dataclass(frozen=True)
 class ControlRun:
     seconds: float
     states: int
-    alike: frozenset[tuple[str, str]]  # pairs of variables, in both orders
+    alike: frozenset[tuple[str, str]]  # These are pairs of variables, in both orders.
 
     def estimate_s(self, mutants: int, *, live: bool, has_helper: bool) -> float:
         """Guess how long one process needs to try this many mutants with this model."""

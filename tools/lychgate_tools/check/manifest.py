@@ -63,7 +63,7 @@ _REQUIRED = ("name", "module", "config", "expect", "class")
 class TlcModel:
     name: str
     module: str
-    config: str  # after `load`, the path below the root of the specification
+    config: str  # After `load`, this is the path below the root of the specification.
     expect: str
     time_class: str
     main: bool = False
@@ -83,7 +83,7 @@ class TlcModel:
 @dataclass(frozen=True)
 class SpecManifest:
     models: tuple[TlcModel, ...]
-    unmodelled: Mapping[str, str]  # step -> reason
+    unmodelled: Mapping[str, str]  # This maps each step to a reason.
 
     def chosen(self, names: list[str], time_class: str) -> list[TlcModel]:
         """Return the models with these names, or all of the class if there are no names."""

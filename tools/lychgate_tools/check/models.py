@@ -28,7 +28,7 @@ Result = TypeVar("Result")
 
 @dataclass(frozen=True)
 class TlcLimits:
-    """The number of TLC processes at once, and the memory and the time that each may use."""
+    """Holds the number of TLC processes at once, and the memory and the time that each may use."""
 
     jobs: int
     memory: str
@@ -37,7 +37,7 @@ class TlcLimits:
 
 @dataclass(frozen=True)
 class ModelResult:
-    """The result of one model. It has no problems if it agrees with the manifest."""
+    """Holds the result of one model. It has no problems if it agrees with the manifest."""
 
     model: TlcModel
     verdict: TlcVerdict
@@ -57,7 +57,8 @@ class ModelResult:
 
 _SMALL_MAX = 50_000
 _START_IN_STATES = 3_000  # TLC visits about this many states in the time that it needs to start.
-_COUNT_STEPS = ("-coverage", "10000")  # minutes between two tables, so TLC prints only the last
+# TLC waits this many minutes between two tables, so it prints only the last.
+_COUNT_STEPS = ("-coverage", "10000")
 _ERROR_CODES = {
     "memory": ExitCode.FAULT,
     "killed": ExitCode.FAULT,
@@ -285,7 +286,7 @@ def merged_coverage(results: Iterable[ModelResult]) -> dict[tuple[str, str], int
 
 
 class _StateCount:
-    """The progress line, which shows the distinct states so far and the share that is done."""
+    """This progress line shows the distinct states so far and the share that is done."""
 
     def __init__(self, models: Sequence[TlcModel], progress: Progress) -> None:
         self._progress = progress

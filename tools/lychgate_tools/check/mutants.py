@@ -42,14 +42,16 @@ EXTENDS = re.compile(r"^EXTENDS\s+\w+(?:\s*,\s*\w+)*", re.M)
 
 @dataclass(frozen=True)
 class Mutation:
-    """One bug, which an operator makes by putting `text` in a place of the source."""
+    """A mutation is one bug, which an operator makes by putting `text` in a place of the source."""
 
     operator: str
     definition: str
     place: TextSpan
     text: str
-    within: TextSpan | None = None  # the whole expression, if `place` is only its beginning
-    also: tuple[tuple[TextSpan, str], ...] = ()  # further replacements in the same module
+    # This is the whole expression, if `place` is only its beginning.
+    within: TextSpan | None = None
+    # These are further replacements in the same module.
+    also: tuple[tuple[TextSpan, str], ...] = ()
 
     @property
     def edits(self) -> list[tuple[TextSpan, str]]:
@@ -218,7 +220,8 @@ def _weakened(definition: Definition, node: Expr, modules: Mapping[str, str]) ->
             yield _mutant("bound", definition, node.place, text)
     elif node.name in ("\\", "\\union", "\\cup"):
         operator = "kept" if node.name == "\\" else "lost"
-        kept = "@" if left.kind == "AtNode" else text_at(modules, left.place)  # its place is odd
+        # SANY gives an odd place for `@`.
+        kept = "@" if left.kind == "AtNode" else text_at(modules, left.place)
         if "\n" not in kept:
             yield _mutant(operator, definition, node.place, kept)
 

@@ -61,7 +61,7 @@ _LIVE = ("$WF", "$SF", "<>", "~>", "\\leadsto")
 _PATIENCE, _PATIENCE_MIN_S = 5.0, 30.0  # A mutant may take 5 times as long as the control run.
 _ALIKE = ("same", "unreached")  # With these outcomes, a mutant has the graph of the original.
 _GLANCE = 100  # The search of a mutant that has a written reason ends after this many new states.
-_SHOWN = 90  # columns of a mutant's name
+_SHOWN = 90  # A mutant's name gets this many columns.
 _NO_HELPER = (
     "the helper that tries many mutants at once cannot be compiled with this Java and this TLC, "
     "so TLC runs once for each mutant. A JDK (on Debian: default-jdk-headless) is much faster."
@@ -70,7 +70,7 @@ _NO_HELPER = (
 
 @dataclass(frozen=True)
 class MutatedModel:
-    """A root module with a configuration, and all the modules that TLC may need for them."""
+    """Holds a root module with a configuration, and all the modules that TLC may need for them."""
 
     modules: dict[str, str]
     root: str
@@ -100,18 +100,19 @@ class Pass:
 
     model: MutatedModel
     control: ControlRun
-    names: tuple[str, ...]  # the properties
-    live: bool  # whether they are liveness properties, which need a run for each mutant
+    names: tuple[str, ...]  # These are the properties.
+    live: bool  # This says whether they are liveness properties, which need a run for each mutant.
 
 
 @dataclass
 class Tried:
-    """One mutant with its outcomes so far."""
+    """Holds one mutant with its outcomes so far."""
 
     name: str
     place: str
     review: Review | None
-    outcomes: set[str] = field(default_factory=set)  # of the passes; see `switches.outcomes`
+    # These are the outcomes of the passes (see `switches.outcomes`).
+    outcomes: set[str] = field(default_factory=set)
     noticed_by: str = ""
     # In these models the mutant has the original's graph, so their liveness passes skip it.
     alike: set[cfg.Config] = field(default_factory=set)
@@ -200,7 +201,8 @@ def run(args: argparse.Namespace) -> int:
     words = args.config or usual
     roots = [path, *(Path(word) for word in words if word.endswith(".tla"))]
     own = read_modules([*roots, *(it for root in roots for it in root.parent.glob("*.tla"))])
-    own = {name: source.expandtabs() for name, source in own.items()}  # as SANY counts columns
+    # SANY counts columns in this way.
+    own = {name: source.expandtabs() for name, source in own.items()}
     modules = _libraries(args.library) | own
     limits = TlcLimits(args.jobs or default_jobs("quick"), args.memory, None)
     models = [
@@ -359,9 +361,9 @@ class Passes:
     """This class runs passes, each with the mutants that nothing has noticed or explained yet."""
 
     runner: Runner
-    helper: Path | None  # the compiled classes of LychgateSwitch.java
+    helper: Path | None  # These are the compiled classes of LychgateSwitch.java.
     tried: dict[Mutation, Tried]
-    states: int  # how many states a mutant may have that the original does not have
+    states: int  # A mutant may have this many states that the original does not have.
     deadline: float
     progress: Progress
 

@@ -19,7 +19,7 @@ MANIFEST = "manifest.toml"
 
 @dataclass(frozen=True)
 class Spec:
-    """A directory with modules and manifests, which lie in it or one level down."""
+    """Holds a directory with modules and manifests, which lie in it or one level down."""
 
     root: Path
 

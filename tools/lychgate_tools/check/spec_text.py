@@ -20,9 +20,10 @@ _USE = re.compile(r"(?:(\w+)(?:\([^)]*\))?!)?(\w+)")
 
 @dataclass(frozen=True)
 class Module:
-    definitions: Mapping[str, tuple[int, str]]  # name -> line, text up to what follows it
+    # This maps each name to its line, and to its text up to what follows it.
+    definitions: Mapping[str, tuple[int, str]]
     extends: tuple[str, ...]
-    instances: Mapping[str, str]  # I in `I == INSTANCE M` -> M
+    instances: Mapping[str, str]  # For `I == INSTANCE M`, this maps I to M.
 
 
 def without_comments(source: str) -> str:
@@ -51,7 +52,9 @@ def read_module(source: str) -> Module:
 
 
 class Source:
-    """The modules of a specification, in which names are looked up through EXTENDS and INSTANCE."""
+    """Holds the modules of a specification, in which names are looked up through EXTENDS and
+    INSTANCE.
+    """
 
     def __init__(self, modules: Mapping[str, str]) -> None:
         self.modules = {name: read_module(source) for name, source in modules.items()}

@@ -33,9 +33,9 @@ _KINDS = ("gap", "equivalent", "unreviewed")  # The first kind whose pattern fit
 
 @dataclass(frozen=True)
 class Review:
-    """What a person has written about the mutants that fit a pattern."""
+    """Holds what a person has written about the mutants that fit a pattern."""
 
-    pattern: re.Pattern[str]  # of the module's name, a blank, and the mutant's name
+    pattern: re.Pattern[str]  # This matches the module's name, a blank, and the mutant's name.
     kind: str
     reason: str
 

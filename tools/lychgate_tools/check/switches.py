@@ -161,7 +161,7 @@ def _wrapped(source: str, variants: Mapping[TextSpan, str]) -> str:
     for place in variants:
         inserts[place.end_line, place.end_column + 1] += ")"
     for place in sorted(variants, key=lambda it: (it.end_line, it.end_column), reverse=True):
-        inserts[place.line, place.column] += f"({variants[place]}"  # the outer one first
+        inserts[place.line, place.column] += f"({variants[place]}"  # The outer switch comes first.
     lines = source.split("\n")
     for (line, column), text in sorted(inserts.items(), reverse=True):
         old = lines[line - 1]

@@ -155,7 +155,8 @@ def _schedule(said: Any, case_id: str) -> str:
 
 def _shown(said: Any, ids: tuple[str, ...], whole: bool, path: Path) -> Report:
     """Run the cases again, and write a page about the last crash that made one fail."""
-    from lychgate_tools.page import from_failure, output  # It loads the simulator, which is slow.
+    # This module loads the simulator, which is slow.
+    from lychgate_tools.page import from_failure, output
 
     found: list[CrashFailure] = []
     WATCHERS.append(found.append)

@@ -14,7 +14,7 @@ class RealDirectory:
 
     def __init__(self, root: Path) -> None:
         self.root = root
-        self._open: dict[int, int] = {}  # by inode
+        self._open: dict[int, int] = {}  # The key is the inode.
 
     def take(self, step: LitmusStep) -> None:
         """Make the one system call of a step."""

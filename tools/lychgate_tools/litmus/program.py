@@ -63,7 +63,7 @@ class LitmusStep:
     path: str = ""
     to: str = ""
     number: int = 0
-    """The offset of a write, or the size after a truncation."""
+    """This is the offset of a write, or the size after a truncation."""
     data: bytes = b""
 
 
@@ -75,9 +75,9 @@ class Litmus:
     files: str
     steps: str
     allowed: dict[str, str] = field(default_factory=dict)
-    """All states that each file-system model should allow. They were worked out by hand."""
+    """Each file-system model should allow exactly these states. They were worked out by hand."""
     measured: dict[str, str] = field(default_factory=dict)
-    """What was seen on real file systems."""
+    """This says what was seen on real file systems."""
 
     def start(self) -> CrashState:
         """Return the files that are on the disk before the first step."""

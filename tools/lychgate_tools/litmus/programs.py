@@ -25,5 +25,5 @@ def _read(text: str) -> Iterator[Litmus]:
 
 
 LITMUS = list(_read(Path(__file__).with_name("programs.txt").read_text(encoding="utf-8")))
-"""All programs. Each has a name of its own."""
+"""These are all programs. Each has a name of its own."""
 BY_NAME = {litmus.name: litmus for litmus in LITMUS}

@@ -55,7 +55,7 @@ _CHUNK_BYTES = 1024 * 1024
 
 @dataclass(frozen=True)
 class Row:
-    """One part of a file. `ok` is False if the part is damaged or foreign."""
+    """Holds one part of a file. `ok` is False if the part is damaged or foreign."""
 
     offset: int
     size: int

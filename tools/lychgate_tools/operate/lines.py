@@ -11,7 +11,7 @@ TORN_DEAD_TASK = "it has no newline, because its write has not finished; the nex
 
 
 class Line(NamedTuple):
-    """The offset and length of a line in bytes, and its body if its checksum is right."""
+    """Holds the offset and length of a line in bytes, and its body if its checksum is right."""
 
     offset: int
     length: int

@@ -21,7 +21,7 @@ class Violated(Exception):
 
 @dataclass(frozen=True, slots=True)
 class FacadeCall:
-    """One call of a public method of the backend."""
+    """Holds one call of a public method of the backend."""
 
     kind: str
     key: str = ""
@@ -30,7 +30,7 @@ class FacadeCall:
 
 
 Calls = Generator[FacadeCall, object, None]
-"""A generator that yields calls. The run sends it each result, or throws each error into it."""
+"""Such a generator yields calls. The run sends it each result, or throws each error into it."""
 
 
 class _Handoff:

@@ -36,7 +36,9 @@ _SMALL_WAL = 35  # With this limit in bytes, the second record causes a rotation
 
 @dataclass(frozen=True, slots=True)
 class CampaignPart:
-    """One family of workloads: all sequences of `alphabet`, spread over processes and threads."""
+    """Describes one family of workloads: all sequences of `alphabet`, spread over processes and
+    threads.
+    """
 
     name: str
     alphabet: tuple[str, ...]
@@ -46,12 +48,12 @@ class CampaignPart:
     frequency: float = 0.0
     bounds: ExplorerBounds = ExplorerBounds()
     faults: tuple[int, ...] | None = ()
-    """The errno values to inject. None means every error that each call can return."""
+    """These are the errno values to inject. None means every error that each call can return."""
     rotate_bytes: int = ROTATE_NEVER
     length_max: int = 3
     lock_attempts: int = 3
     knob: str = ""
-    """A suffix for the name of the file-system model (`crash.models.KNOBS`)."""
+    """This is a suffix for the name of the file-system model (`crash.models.KNOBS`)."""
     only: Workload | None = None
     """If this is set, the part consists of this one workload."""
 
@@ -144,7 +146,7 @@ PARTS: tuple[CampaignPart, ...] = (
 
 @dataclass(slots=True)
 class PartResult:
-    """What the exploration of one part did and found."""
+    """Holds what the exploration of one part did and found."""
 
     part: CampaignPart
     target: SimulatedEngine
@@ -169,11 +171,11 @@ class PartResult:
 
 @dataclass(frozen=True, slots=True)
 class Search:
-    """The settings that all parts of one exploration share."""
+    """Holds the settings that all parts of one exploration share."""
 
     model: Model = PORTABLE
     seed: int = 1
-    """The seed that shuffles the workloads of each length."""
+    """This seed shuffles the workloads of each length."""
     target: str = ENGINE
     distinct: set[int] | None = None
     """If this is set, it collects a hash of each crash state, to count the distinct ones."""

@@ -46,29 +46,29 @@ _SETS_MAX = 50_000
 
 @dataclass(frozen=True, slots=True)
 class ExplorerBounds:
-    """The limits of an exploration."""
+    """Holds the limits of an exploration."""
 
     preemptions: int = 2
     kills: int = 0
     depth: int = 1
-    """The number of power cuts in a row. With 2, the recovery is crashed as well."""
+    """This is the number of power cuts in a row. With 2, the recovery is crashed as well."""
     second_states: int = 2
-    """The number of crash states at each crash point from which depth 2 continues."""
+    """This is the number of crash states at each crash point from which depth 2 continues."""
     seconds: float = 1e9
     limits: SetLimits = SetLimits()
     revival: ThreadSteps = ()
-    """What a new process does after a kill."""
+    """A new process takes these steps after a kill."""
     stop_at: str = ""
     """The exploration stops at the first finding of this kind. `ANY` matches every kind."""
     focus: frozenset[str] = frozenset()
     """If this is not empty, a thread is preempted or killed only before these steps."""
     second: str = "list,pending,add:z,list"
-    """What the first process does after a power cut, when `depth` is 2."""
+    """The first process takes these steps after a power cut, when `depth` is 2."""
 
 
 @dataclass(slots=True)
 class Totals:
-    """The counts and the findings of an exploration."""
+    """Holds the counts and the findings of an exploration."""
 
     workloads: int = 0
     runs: int = 0
@@ -76,9 +76,11 @@ class Totals:
     states: int = 0
     choices: int = 0
     images: int = 0
-    """Crash states, summed over the distinct sets of crash states."""
+    """This counts the crash states, summed over the distinct sets of crash states."""
     distinct: int = 0
-    """The crash states with a content that was not seen before, or 0 if they are not counted."""
+    """These are the crash states with a content that was not seen before, or 0 if they are not
+    counted.
+    """
     recoveries: int = 0
     partial: Counter[str] = field(default_factory=Counter)
     findings: list[EngineFinding] = field(default_factory=list)
@@ -86,7 +88,7 @@ class Totals:
 
 @dataclass(frozen=True, slots=True)
 class EngineFinding:
-    """A violated guarantee and the plan that shows it."""
+    """Holds a violated guarantee and the plan that shows it."""
 
     text: str
     plan: RunPlan

@@ -27,7 +27,9 @@ _LASTING = (errno.EIO, errno.ENOSPC, errno.EDQUOT, errno.EROFS, errno.EMFILE)
 """These errors may persist, so the sweep also lets every later call fail with them."""
 
 _HEADER = 9
-"""The bytes before the body of a line. A short write is tried on both sides of this edge."""
+"""These are the bytes before the body of a line. A short write is tried on both sides
+of this edge.
+"""
 
 
 def calls_made(target: SimulatedEngine, workload: Workload) -> list[tuple[str, int, str]]:

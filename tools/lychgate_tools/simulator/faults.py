@@ -20,11 +20,11 @@ import errno
 from dataclasses import dataclass
 
 NEVER = 1 << 62
-"""A call number that no run reaches."""
+"""No run reaches this call number."""
 
 
 class Loss(enum.Enum):
-    """What a failed fsync does to the data that was not yet durable."""
+    """Describes what a failed fsync does to the data that was not yet durable."""
 
     KEPT = "kept"  # The data stays dirty, so a later fsync writes it.
     CLEAN = "clean"  # The cache still shows the data, but no fsync will write it (ext4, xfs).
@@ -32,7 +32,7 @@ class Loss(enum.Enum):
 
 
 class Lasting(enum.Enum):
-    """How long an injected error lasts."""
+    """Describes how long an injected error lasts."""
 
     ONCE = "once"
     CALL = "call"  # Every later call with the same name fails too.
@@ -41,16 +41,18 @@ class Lasting(enum.Enum):
 
 @dataclass(frozen=True, slots=True)
 class SimulatedFault:
-    """One error that is injected into one process."""
+    """Describes one error that is injected into one process."""
 
     at: int
-    """The number of the call that fails. Each process counts its calls from 1."""
+    """This is the number of the call that fails. Each process counts its calls from 1."""
     code: int = 0
     keep: int = 0
     lasting: Lasting = Lasting.ONCE
     loss: Loss = Loss.CLEAN
     lost: int = -1
-    """A bit mask of the dirty blocks or names that a failed fsync loses. -1 means all of them."""
+    """This is a bit mask of the dirty blocks or names that a failed fsync loses. -1 means all of
+    them.
+    """
     cancels: bool = False
 
     def __str__(self) -> str:

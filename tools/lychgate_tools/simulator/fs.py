@@ -29,7 +29,7 @@ _FDS_MAX = 1024
 
 
 class SimFs:
-    """One process on a machine."""
+    """Describes one process on a machine."""
 
     def __init__(self, machine: Machine) -> None:
         self._machine = machine
@@ -42,10 +42,12 @@ class SimFs:
         self._strikes_at = NEVER
         self._looks_at = NEVER  # Calls with a lower number skip the checks in `_enter`.
         self.struck = ""
-        """The name of the call into which the error was injected, or "" before that call."""
+        """This is the name of the call into which the error was injected, or "" before
+        that call.
+        """
         self.calls = 0
         self.seen: set[int] = set()
-        """The inodes whose bytes or size this process has read."""
+        """These are the inodes whose bytes or size this process has read."""
         self._on_call: Callable[[str, int], None] | None = None
         machine.processes.append(self)
 

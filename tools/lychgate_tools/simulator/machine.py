@@ -32,7 +32,7 @@ class Crashed(BaseException):
 
 
 class Description:
-    """An open file description, which the descriptors that a fork has copied share."""
+    """Holds an open file description, which the descriptors that a fork has copied share."""
 
     __slots__ = ("node", "path", "writes", "appends", "position", "references")
 
@@ -46,13 +46,13 @@ class Description:
 
 
 class MachineProcess(Protocol):
-    """What a machine knows of its processes."""
+    """Describes what a machine knows of its processes."""
 
     def end(self) -> None: ...
 
 
 class Machine(MountedDisk):
-    """A disk that several processes share, from one mount to the next crash."""
+    """Describes a disk that several processes share, from one mount to the next crash."""
 
     def __init__(
         self,

@@ -26,22 +26,24 @@ from lychgate_tools.ui import named
 
 @dataclass(frozen=True, slots=True)
 class EngineMutant:
-    """One deliberate bug, and the run that is known to show it."""
+    """Holds one deliberate bug, and the run that is known to show it."""
 
     name: str
     about: str
-    """What is wrong with it, and the requirement that it breaks."""
+    """This says what is wrong with it, and the requirement that it breaks."""
     edits: tuple[Edit, ...]
     part: str = ""
-    """The part of the campaign that shows it."""
+    """This part of the campaign shows the bug."""
     workload: str = ""
     like: str = ""
-    """The model of the specification that has the same bug, if there is one."""
+    """This model of the specification has the same bug, if there is one."""
     focus: tuple[str, ...] = ()
     """The run is preempted, killed or made to fail only before these steps, if any are given."""
     closes_at_fork: bool = True
     finds: str = ""
-    """How the run of `part` and `workload` must fail. Another failure does not kill the mutant."""
+    """This says how the run of `part` and `workload` must fail. Another failure does not kill the
+    mutant.
+    """
 
 
 def read_mutants(path: Path) -> Iterator[EngineMutant]:

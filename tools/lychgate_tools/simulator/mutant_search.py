@@ -28,13 +28,13 @@ _SHRINK_S = 6.0
 
 @dataclass(frozen=True, slots=True)
 class Kill:
-    """The result of the search for one mutant."""
+    """Holds the result of the search for one mutant."""
 
     mutant: EngineMutant
     finding: EngineFinding | None
     """This is None if the search found nothing."""
     part: str
-    """The part of the campaign that showed it, or the last one that was tried."""
+    """This is the part of the campaign that showed it, or the last one that was tried."""
     led: bool
     images: int
     runs: int

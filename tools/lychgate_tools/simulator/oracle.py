@@ -45,7 +45,7 @@ class Change:
     foreign: bool = False
     """This is True if another worker may own the task's id. Any version may then be visible."""
     count: int | None = None
-    """The count that a removal of dead tasks returned."""
+    """This is the count that a removal of dead tasks returned."""
 
     def copy(self) -> Change:
         """Return a copy. A run makes millions, and this is faster than `dataclasses.replace`."""
@@ -70,9 +70,9 @@ class StoreOracle:
             key: [Change(-1, -1, ACKED, serial, durable=True)] for key, serial in tasks
         }
         self.reads: list[Did] = []
-        """The calls of `list_dead_tasks` and `find_dead_task` that have returned."""
+        """These are the calls of `list_dead_tasks` and `find_dead_task` that have returned."""
         self.host_crash = 0
-        """The time of the last power cut."""
+        """This is the time of the last power cut."""
         self.moved: dict[str, str] = {}  # This maps a retried dead task to its successor's id.
         self.possible: dict[bool, frozenset[tuple[Record, ...]]] = {}
         """Caches the results of `dead_history.possible`, for each value of its `binding`."""

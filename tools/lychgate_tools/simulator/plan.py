@@ -22,7 +22,7 @@ from lychgate_tools.simulator.workload import Workload, parse_workload
 
 @dataclass(frozen=True, slots=True)
 class RunPhase:
-    """The choices up to a crash, and the crash state that it left."""
+    """Holds the choices up to a crash, and the crash state that it left."""
 
     choices: tuple[int, ...]
     state: str | None = None
@@ -31,17 +31,21 @@ class RunPhase:
 
 @dataclass(frozen=True, slots=True)
 class Setting:
-    """What a run needs to know besides its workload. The explorer takes it from its bounds."""
+    """Holds what a run needs to know besides its workload. The explorer takes it from
+    its bounds.
+    """
 
     kills: int = 0
     revive: str = ""
-    """The steps of a new process after a kill."""
+    """These are the steps of a new process after a kill."""
     second: str = "list,pending,add:z,list"
-    """The steps of the first process between a power cut and a second one."""
+    """These are the steps of the first process between a power cut and a second one."""
     attempts: int = ATTEMPTS
-    """The number of attempts on the lock of the dead-letter store before a call times out."""
+    """This is the number of attempts on the lock of the dead-letter store before a call
+    times out.
+    """
     rotate: int = ROTATE_NEVER
-    """The size in bytes at which a WAL is rotated."""
+    """This is the size in bytes at which a WAL is rotated."""
     images_max: int = 50_000
     torn_max: int = 4096
     sample: int = 2_000
@@ -50,7 +54,7 @@ class Setting:
 
 @dataclass(frozen=True, slots=True)
 class RunPlan:
-    """One run."""
+    """Describes one run."""
 
     workload: Workload
     target: str = ENGINE

@@ -111,12 +111,12 @@ class SimulatedThread:
         self.calls: Calls | None = None
         self.call: FacadeCall | None = None
         self.change: Change | None = None
-        self.stepped: SteppedThread | None = None  # It makes the call that is under way.
+        self.stepped: SteppedThread | None = None  # This thread makes the call that is under way.
         self.step: Step | None = None
         """The thread has stopped before this call. It is None during a wait for another thread."""
         self.parked = False
-        self.naps = 0  # It has slept this often since a lock was released or a call ended.
-        self.turns = 0  # It was scheduled this often.
+        self.naps = 0  # The thread has slept this often since a lock was released or a call ended.
+        self.turns = 0  # The thread was scheduled this often.
 
     @property
     def done(self) -> bool:

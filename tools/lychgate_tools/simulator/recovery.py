@@ -39,7 +39,7 @@ _PIDS = 700
 
 @dataclass(frozen=True, slots=True)
 class RecoveryOutcome:
-    """The records that a recovery showed. `error` is empty if the recovery succeeded."""
+    """Holds the records that a recovery showed. `error` is empty if the recovery succeeded."""
 
     dead: tuple[Record, ...]
     tasks: tuple[Record, ...]
@@ -50,7 +50,7 @@ Key = tuple[tuple[str, ...], tuple[Content, ...]]
 """A key consists of the paths and the contents of a crash state."""
 
 DEAD, WAL = 0, 1
-"""The parts of a crash state that recovery never reads together."""
+"""These are the parts of a crash state that recovery never reads together."""
 
 
 @lru_cache(4096)
@@ -77,7 +77,7 @@ class Recoverer:
         self.boot = boot
         self.prefers_hidden = prefers_hidden
         self.done = 0
-        """The number of recoveries that ran, and were not taken from the cache."""
+        """This is the number of recoveries that ran, and were not taken from the cache."""
         # For each list of paths, these are the indexes of the files that recoveries have read.
         self._looks: dict[tuple[str, ...], set[tuple[int, ...]]] = {}
         self._known: dict[tuple[object, ...], RecoveryOutcome] = {}

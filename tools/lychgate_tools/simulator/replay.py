@@ -34,13 +34,13 @@ class Playback:
         self, plan: RunPlan, target: SimulatedEngine, say: Callable[[str], None] = lambda _: None
     ) -> None:
         self.plan = replace(plan, phases=())
-        """The plan so far, with the phases that have ended."""
+        """This is the plan so far, with the phases that have ended."""
         self.run = SimulatedRun(target, self.plan)
         self.taken: list[int] = []
         self.broken = ""
-        """The guarantee that was violated, or ""."""
+        """This is the guarantee that was violated, or ""."""
         self.seen: RecoveryOutcome | None = None
-        """What a new process saw when it opened the store after the last crash."""
+        """This says what a new process saw when it opened the store after the last crash."""
         it = plan.setting
         limits = SetLimits(it.images_max, it.torn_max, sample=it.sample, seed=it.seed)
         self.enumerator = Enumerator(find_model(plan.model), limits, part_of)

@@ -47,7 +47,9 @@ _OPEN = [(0, WorkloadStep("open"))]
 
 
 class SimulatedRun:
-    """One phase of a plan: its workload, or the setting's `second` steps after a reboot."""
+    """Describes one phase of a plan: its workload, or the setting's `second` steps
+    after a reboot.
+    """
 
     def __init__(
         self, target: SimulatedEngine, plan: RunPlan, reboot: Reboot | None = None
@@ -72,7 +74,7 @@ class SimulatedRun:
         self.current: SimulatedThread | None = None
         self.trace: Trace = []
         self.failures = 0
-        """The number of calls that raised an error."""
+        """This is the number of calls that raised an error."""
         self._objects: dict[str, int] = {}
         self._seen_log = 0
         for number, threads in enumerate(self.workload.workers):
@@ -272,7 +274,7 @@ class SimulatedRun:
         for other in self.threads:
             if other.worker is worker:
                 if other.change is not None and other.stepped is not None:
-                    self.oracle.finish(other.change, MAYBE)  # It may have happened or not.
+                    self.oracle.finish(other.change, MAYBE)  # The change may have happened or not.
                 other.kill()
         self._wake()
         if self.revival:

@@ -33,7 +33,7 @@ PATH = "/s"
 PREFIX = "p-"
 DEAD_CLASS = "T"
 BOOT = "boot-1"
-"""The boot in which a run takes place."""
+"""A run takes place in this boot."""
 
 _DIR = PATH.strip("/")
 DATA = f"{_DIR}/{dead_data_name(PREFIX)}"
@@ -44,7 +44,7 @@ TEMPORARY = f"{_DIR}/{temporary_name(dead_data_name(PREFIX))}"
 
 @dataclass(frozen=True, slots=True)
 class Start:
-    """A crash state and what it holds."""
+    """Holds a crash state and what it holds."""
 
     state: CrashState
     dead: tuple[Record, ...] = ()

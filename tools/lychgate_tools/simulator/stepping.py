@@ -20,7 +20,7 @@ _HANG_SECONDS = 120
 
 
 class SystemCall(NamedTuple):
-    """A method of the port, the path of the file that it touches, and its arguments."""
+    """Holds a method of the port, the path of the file that it touches, and its arguments."""
 
     name: str
     path: str
@@ -95,7 +95,7 @@ class SteppedThread(threading.Thread):
 
 
 class SteppingFs:
-    """A port that stops a `SteppedThread` before each call. Other threads pass straight through."""
+    """This port stops a `SteppedThread` before each call. Other threads pass straight through."""
 
     def __init__(self, fs: Fs) -> None:
         self._fs = fs

@@ -18,7 +18,7 @@ from lychgate.delivery import segments
 from lychgate_tools.simulator.stepping import SystemCall
 
 LOCK, LIVE, COPY, LOG, DIRECTORY = "lock", "live", "copy", "log", "directory"
-QUEUE_LOCK, META, SEGMENT = "queue lock", "meta", "segment"  # The delivery queue has these.
+QUEUE_LOCK, META, SEGMENT = "queue lock", "meta", "segment"  # The delivery queue has these files.
 
 _ENGINE = f"{Path(lychgate.__file__).parent}/"
 _LOG_NAME = re.compile(f"{NAME_PATTERN}$")
@@ -114,7 +114,7 @@ NAMINGS = (
 
 
 class Step(NamedTuple):
-    """A system call, its action, and the file and line of the engine that has made it."""
+    """Holds a system call, its action, and the file and line of the engine that has made it."""
 
     action: str
     call: SystemCall

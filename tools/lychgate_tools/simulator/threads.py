@@ -8,7 +8,7 @@ from lychgate_tools.simulator.stepping import SteppedThread, SystemCall
 
 
 class SimLock:
-    """A lock before which a stepped thread may stop, with the call `acquire(lock, timeout)`.
+    """A stepped thread may stop before this lock, with the call `acquire(lock, timeout)`.
 
     A thread that goes on while another one holds the lock has timed out.
     """

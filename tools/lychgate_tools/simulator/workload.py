@@ -51,7 +51,7 @@ STEPS_WITHOUT_ID = frozenset(
 
 @dataclass(frozen=True, slots=True, order=True)
 class WorkloadStep:
-    """One step of a thread."""
+    """Holds one step of a thread."""
 
     kind: str
     key: str = ""
@@ -66,7 +66,7 @@ Worker = tuple[ThreadSteps, ...]
 
 @dataclass(frozen=True, slots=True)
 class Workload:
-    """The starting files, the WAL's `fsync_frequency`, and the steps of every thread."""
+    """Holds the starting files, the WAL's `fsync_frequency`, and the steps of every thread."""
 
     start: str
     frequency: float

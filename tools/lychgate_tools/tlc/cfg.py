@@ -9,7 +9,7 @@ import re
 from dataclasses import dataclass
 
 NEWER = ("CHECK_DEADLOCK", "ALIAS", "POSTCONDITION", "POSTCONDITIONS")
-"""Keywords that TLC 2.15 does not know."""
+"""TLC 2.15 does not know these keywords."""
 
 _SECTIONS = {
     "CONSTANT": "CONSTANTS",
@@ -35,7 +35,7 @@ _WORD = re.compile(r'"[^"]*"|\w+')
 
 @dataclass(frozen=True)
 class Config:
-    """A configuration, as the keyword and the text of each section, without comments."""
+    """Holds a configuration, as the keyword and the text of each section, without comments."""
 
     sections: tuple[tuple[str, str], ...]
 

@@ -29,10 +29,11 @@ _STATS = re.compile(
     r"([\d,]+) states generated[^,]*(?:, | \([^)]*\), )([\d,]+) distinct states found"
     r"(?: \([^)]*\))?, ([\d,]+) states left on queue"
 )
-_TAKEN = re.compile(r"<(\S+) line .* of module (\w+).*>: \d+:(\d+)")  # a row of -coverage
+# This matches a row of -coverage.
+_TAKEN = re.compile(r"<(\S+) line .* of module (\w+).*>: \d+:(\d+)")
 _STEP = re.compile(r"\d+: <?(Initial predicate|\S+)(?:.* of module (\S+?)>)?")
 
-_ERROR, _BUG = 1, 2  # severities of TLC's message codes
+_ERROR, _BUG = 1, 2  # These are severities of TLC's message codes.
 
 
 @dataclass(frozen=True)
@@ -44,20 +45,21 @@ class Message:
 
 @dataclass(frozen=True)
 class TraceState:
-    """One state of a counterexample and the action that led to it."""
+    """Holds one state of a counterexample and the action that led to it."""
 
-    action: str  # "Initial predicate" for the first
+    action: str  # For the first state, this is "Initial predicate".
     module: str
     values: dict[str, Value]
 
 
 @dataclass
 class Output:
-    """The messages of one run of TLC. The runner feeds it line by line."""
+    """Holds the messages of one run of TLC. The runner feeds it line by line."""
 
     messages: list[Message] = field(default_factory=list)
-    loose: list[str] = field(default_factory=list)  # lines outside of any message
-    on_progress: Callable[[int], None] | None = None  # called with the distinct states so far
+    loose: list[str] = field(default_factory=list)  # These are lines outside of any message.
+    # This is called with the number of distinct states so far.
+    on_progress: Callable[[int], None] | None = None
     _open: list[tuple[int, int, list[str]]] = field(default_factory=list)
 
     def feed(self, line: str) -> None:
@@ -99,18 +101,20 @@ class Output:
 
 @dataclass(frozen=True)
 class TlcVerdict:
-    """The result of one run. `outcome` is `ok`, `violates` or `error`."""
+    """Holds the result of one run. `outcome` is `ok`, `violates` or `error`."""
 
     outcome: str
-    violated: str = ""  # the name of the property, if TLC or the configuration gives it
-    kind: str = ""  # the kind of an error
-    detail: str = ""  # one line for a person
+    violated: str = ""  # This is the name of the property, if TLC or the configuration gives it.
+    kind: str = ""  # This is the kind of an error.
+    detail: str = ""  # This is one line for a person.
     distinct: int | None = None
     generated: int | None = None
     depth: int | None = None
     trace: tuple[TraceState, ...] = ()
-    loop_to: int | None = None  # the state (from 1) to which the trace loops back; 0 if it stops
-    coverage: Counter[tuple[str, str]] = field(default_factory=Counter)  # module, action -> steps
+    # The trace loops back to this state (from 1). 0 means that it stops.
+    loop_to: int | None = None
+    # This counts the steps of each module and action.
+    coverage: Counter[tuple[str, str]] = field(default_factory=Counter)
 
     @property
     def said(self) -> str:
@@ -229,7 +233,7 @@ def _coverage(output: Output) -> Counter[tuple[str, str]]:
     """Return the steps of each action, from the last table that `-coverage` has printed."""
     taken: Counter[tuple[str, str]] = Counter()
     for message in output.messages:
-        if message.code == 2201:  # a new table begins
+        if message.code == 2201:  # A new table begins.
             taken.clear()
         elif message.code == 2772 and (row := _TAKEN.match(message.text)):
             taken[row[2], row[1]] += int(row[3])
@@ -250,7 +254,7 @@ def _trace(output: Output) -> tuple[tuple[TraceState, ...], int | None]:
             step = _STEP.match(head)
             if step is not None:
                 states.append(TraceState(step[1], step[2] or "", parse_state(body)))
-    if not states:  # a violation in an initial state is shown inside its message
+    if not states:  # TLC shows a violation in an initial state inside its message.
         first = output.first(2107, 2108)
         if first is not None:
             body = first.text.partition("\n")[2]
@@ -275,7 +279,7 @@ def complaint(said: str) -> str:
     if at is None:
         rest = [line for line in lines if not line.startswith(("Parsing file", "Semantic proc"))]
         return rest[-1] if rest else "SANY rejected the specification"
-    if lines[at].startswith("*** Errors:"):  # the place, then the error
+    if lines[at].startswith("*** Errors:"):  # The place comes first, and then the error.
         return " ".join(lines[at + 1 : at + 3])
     module = next((line for line in lines if line.startswith("Could not parse module")), "")
     return f"{lines[at]} {module}".strip()

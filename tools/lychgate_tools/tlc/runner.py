@@ -46,16 +46,16 @@ from lychgate_tools.tlc.toolchain import Toolchain, environment
 class TlcTask:
     """Holds the input and the limits of one run. `config` is the text of the configuration."""
 
-    modules: Mapping[str, str]  # module name -> source
+    modules: Mapping[str, str]  # This maps the name of each module to its source.
     root: str
     config: str
     liveness: bool = False
-    deadlock: bool = True  # whether a deadlock is an error
-    small: bool = True  # whether the model has fewer than about 50,000 states
+    deadlock: bool = True  # This says whether a deadlock is an error.
+    small: bool = True  # This says whether the model has fewer than about 50,000 states.
     memory: str = "1g"
     timeout_s: float | None = None
-    extra: tuple[str, ...] = ()  # further arguments of TLC, e.g. -dump
-    lenient: bool = False  # whether to accept a run with or without a check of liveness
+    extra: tuple[str, ...] = ()  # These are further arguments of TLC, e.g. -dump.
+    lenient: bool = False  # This says whether to accept a run with or without a check of liveness.
 
 
 @dataclass(frozen=True)

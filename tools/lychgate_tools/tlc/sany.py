@@ -29,7 +29,7 @@ _TIMEOUT_S = 600
 
 @dataclass(frozen=True)
 class TextSpan:
-    """A place in a module. Lines and columns count from 1, and both ends are included."""
+    """Describes a place in a module. Lines and columns count from 1, and both ends are included."""
 
     module: str
     line: int
@@ -43,7 +43,7 @@ class TextSpan:
 
 @dataclass(frozen=True)
 class Expr:
-    """An expression, such as the application of an operator, a literal or a LET.
+    """Holds an expression, such as the application of an operator, a literal or a LET.
 
     `name` names the operator, variable or definition, such as `$ConjList`, `\\land`, `'` or
     `UNCHANGED`. If it is a definition, `uid` is its key in `Parsed.definitions`.
@@ -55,7 +55,7 @@ class Expr:
     level: int
     place: TextSpan
     operands: tuple[Expr, ...]
-    binds: tuple[str, ...]  # the names that a quantifier or a constructor introduces
+    binds: tuple[str, ...]  # These are the names that a quantifier or a constructor introduces.
 
     def walk(self) -> Iterator[Expr]:
         yield self
@@ -65,7 +65,7 @@ class Expr:
 
 @dataclass(frozen=True)
 class Definition:
-    name: str  # with its instance: `Abs!Next`
+    name: str  # The name includes its instance, as in `Abs!Next`.
     place: TextSpan
     level: int
     body: Expr
@@ -74,11 +74,11 @@ class Definition:
 
 @dataclass(frozen=True)
 class Parsed:
-    """The definitions of a root module and of all that it uses, by SANY's own ids."""
+    """Holds the definitions of a root module and of all that it uses, by SANY's own ids."""
 
     root: str
     definitions: Mapping[str, Definition]
-    visible: Sequence[str]  # the root module and those that it extends
+    visible: Sequence[str]  # These are the root module and those that it extends.
 
     def named(self, name: str) -> Definition | None:
         """Return the definition that the root module sees under this name, or None."""
@@ -120,14 +120,15 @@ class Parsed:
             self._split(start, start.body, found)
         for uid in self.reachable(name) if start.level == TEMPORAL else ():
             for node in self.definitions[uid].body.walk():
-                if node.name == "$SquareAct":  # [Next]_vars
+                if node.name == "$SquareAct":  # This is [Next]_vars.
                     self._split(self.definitions[uid], node.operands[0], found)
         return list(found.values())
 
     def _split(self, home: Definition, node: Expr, found: dict[str, Definition]) -> None:
         if node.name in ("$DisjList", "\\lor", "$BoundedExists"):
             for operand in node.operands:
-                if operand.level == ACTION:  # the others are the sets that are quantified over
+                # The other operands are the sets that are quantified over.
+                if operand.level == ACTION:
                     self._split(home, operand, found)
         elif node.uid in self.definitions and self.definitions[node.uid].level == ACTION:
             called = self.definitions[node.uid]

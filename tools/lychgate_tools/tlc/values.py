@@ -23,7 +23,7 @@ from typing import Any
 
 @dataclass(frozen=True, slots=True)
 class ModelValue:
-    """A model value, which equals only itself and not even a string with the same letters."""
+    """A model value equals only itself, and not even a string with the same letters."""
 
     name: str
 
@@ -34,7 +34,7 @@ class ModelValue:
 
 
 class Fn(Mapping[Any, Any]):
-    """A function or a record. It is immutable, so it can be a key or a member of a set."""
+    """Holds a function or a record. It is immutable, so it can be a key or a member of a set."""
 
     __slots__ = ("_hash", "_items")
 
@@ -80,7 +80,7 @@ _TOKEN = re.compile(
 _ESCAPES = {"n": "\n", "t": "\t", "r": "\r", "f": "\f"}
 
 
-@functools.lru_cache(256)  # most variables keep their value from one state of a trace to the next
+@functools.lru_cache(256)  # Most variables keep their value from one state of a trace to the next.
 def parse(text: str) -> Value:
     """Parse a text that consists of one value."""
     reader = _Reader(text)
@@ -95,7 +95,7 @@ def mapping(function: Any) -> Mapping[Any, Any]:
 
 
 class _Reader:
-    """A recursive-descent parser for one value."""
+    """Parses one value by recursive descent."""
 
     def __init__(self, text: str) -> None:
         self.text = text

@@ -127,7 +127,8 @@ def _try_each(
 def _without_fault(faulter: FaultRunner, script: Script) -> FaultFailure | None:
     """Return what goes wrong in the same run if no call fails, and None if nothing does."""
     explorer, bounds = faulter.explorer, faulter.explorer.bounds
-    explorer.bounds = replace(bounds, states_max=10 * BOUNDS.states_max)  # It stands for all runs.
+    # This budget stands for all runs.
+    explorer.bounds = replace(bounds, states_max=10 * BOUNDS.states_max)
     try:
         return judge(explorer, faulter.setup, faulter.control(script))
     finally:

@@ -1,4 +1,4 @@
-"""Level 5 for a delivery queue: a second process opens it while the first one is paused in a call.
+"""At level 5, a second process opens a delivery queue while the first one is paused in a call.
 
 At most one of the two may have the queue. If the second one gets it, it does its other words before
 the first one goes on. The last one to have the queue enqueues an item, and a later process must

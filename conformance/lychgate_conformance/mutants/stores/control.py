@@ -56,7 +56,7 @@ class Control:
             yield db
             db.execute("COMMIT")
         finally:
-            db.close()  # without a commit: nothing happened
+            db.close()  # Without a commit, nothing has changed.
 
     # --- tasks --------------------------------------------------------------------------------
 

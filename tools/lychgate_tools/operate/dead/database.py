@@ -31,7 +31,7 @@ from lychgate_tools.operate.dead.records import (
 )
 
 _PAGE = 200
-"""The most rows that one transaction reads, and the most values in one IN list."""
+"""One transaction reads at most this many rows, and one IN list has at most this many values."""
 
 _COLUMNS = f"id, {DEAD_COLUMNS}"
 _TABLE = "lychgate_dead_tasks"

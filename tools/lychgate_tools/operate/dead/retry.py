@@ -27,7 +27,7 @@ from lychgate.records import decode_value
 from lychgate_tools.operate.dead.records import DeadLetters, Filter, Json, Ref
 
 BATCH_MIN = 500
-"""The smallest batch without a rate. Each removal on disk copies the rest of the file."""
+"""This is the smallest batch without a rate. Each removal on disk copies the rest of the file."""
 
 BATCH_S = 2.0
 """With a rate, a batch lasts for about this many seconds, unless very many tasks are left."""
@@ -35,7 +35,7 @@ BATCH_S = 2.0
 
 @dataclass(slots=True)
 class TaskRecords:
-    """The records with one id. The newest decides whether a filter chooses them (D26)."""
+    """Holds the records with one id. The newest decides whether a filter chooses them (D26)."""
 
     task_id: str
     chosen: bool
@@ -57,13 +57,13 @@ def groups(store: DeadLetters, wanted: Filter, ids: frozenset[str]) -> list[Task
 
 @dataclass(slots=True)
 class RetryCounts:
-    """What became of the chosen dead tasks."""
+    """Counts what became of the chosen dead tasks."""
 
     requeued: int = 0
     not_retriable: int = 0
-    gone: int = 0  # Another process removed them before we added their successors.
-    twice: int = 0  # Another process removed them afterwards, so they may run twice.
-    left: int = 0  # Their successors were added, but their records are not removed yet.
+    gone: int = 0  # Another process removed these tasks before we added their successors.
+    twice: int = 0  # Another process removed these tasks afterwards, so they may run twice.
+    left: int = 0  # The successors of these tasks were added, but the records are not removed yet.
 
 
 def successor_of(dead: DeadTask, codec: Codec, now: float) -> NewTask:

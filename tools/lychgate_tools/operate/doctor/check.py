@@ -10,7 +10,7 @@ OK, NOTE, WARNING, FAILS, UNKNOWN = "ok", "note", "warning", "FAILS", "unknown"
 
 @dataclass(frozen=True, slots=True)
 class Check:
-    """The name and state of a check, what it found, and the suggested fix for a problem."""
+    """Holds the name and state of a check, what it found, and the suggested fix for a problem."""
 
     name: str
     state: str

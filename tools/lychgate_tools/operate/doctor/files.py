@@ -26,7 +26,7 @@ _NAMED_MAX = 5
 
 
 _Files = dict[str, list[os.stat_result]]
-"""The files of one prefix by their kind: `lock`, `data`, `temporary` or `wal`."""
+"""This groups the files of one prefix by their kind: `lock`, `data`, `temporary` or `wal`."""
 
 
 def look(directory: str) -> list[Check]:

@@ -12,13 +12,13 @@ _OCTAL = re.compile(r"\\([0-7]{3})")
 
 @dataclass(frozen=True, slots=True)
 class Mount:
-    """A mounted file system, as one line of mountinfo describes it."""
+    """Holds a mounted file system, as one line of mountinfo describes it."""
 
     point: str
     kind: str
     source: str
     options: str
-    device: str  # "major:minor"
+    device: str  # The form is "major:minor".
 
 
 def parse_mountinfo(lines: Iterable[str]) -> list[Mount]:

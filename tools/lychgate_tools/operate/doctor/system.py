@@ -39,7 +39,7 @@ _BOOT_ID = "/proc/sys/kernel/random/boot_id"
 
 @dataclass(frozen=True, slots=True)
 class StorePlace:
-    """The directory, or the nearest one above it that exists."""
+    """Describes the directory, or the nearest one above it that exists."""
 
     directory: str
     exists: bool
@@ -168,7 +168,8 @@ def _permissions(place: StorePlace) -> list[Check]:
         text = f"this user may not read and write {place.directory}"
         return [Check("permissions", FAILS, text, _USER)]
     mode = stat.S_IMODE(found.st_mode)
-    if place.exists and _others_may_write(found):  # They could add a link or delete a file (D38).
+    # Other users could add a link or delete a file (D38).
+    if place.exists and _others_may_write(found):
         text = f"with mode {mode:04o}, other users can add and delete files in the directory"
         return [Check("permissions", FAILS, text, f"chmod go-w {shlex.quote(place.directory)}")]
     return [Check("permissions", OK, f"this user may read and write (mode {mode:04o})")]
