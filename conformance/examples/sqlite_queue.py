@@ -56,8 +56,7 @@ class SqliteQueue:
         segments_max: int = 16,
     ) -> None:
         directory = Path(path).absolute()
-        # We fsync even if the directory exists, because its creator may have died before its own
-        # fsync.
+        # We fsync an existing directory too, because its creator may have died before its fsync.
         for parent in reversed([directory, *(it for it in directory.parents if not it.exists())]):
             parent.mkdir(exist_ok=True)
             fd = os.open(parent.parent, os.O_RDONLY)

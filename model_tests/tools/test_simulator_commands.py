@@ -144,4 +144,11 @@ def test_a_mutant_is_replayed_by_its_name(capsys: pytest.CaptureFixture[str]) ->
     assert said["target"] == "repair-too-far" and said["broken"] and said["run"]
     assert main(["replay", said["plan"], "--mutant", "engine"]) in (ExitCode.OK, ExitCode.SHORT)
     said_after = capsys.readouterr()
-    assert "VIOLATED" not in said_after.out
+    assert "violates a guarantee" not in said_after.out
+
+
+def test_a_replay_ends_with_a_sentence(capsys: pytest.CaptureFixture[str]) -> None:
+    """The last line says what went wrong, without the oracle's internal name for it."""
+    assert main(["replay", "--mutant", "no-fsync-data"]) == ExitCode.SHORT
+    last = capsys.readouterr().out.splitlines()[-1]
+    assert last == "This run violates a guarantee. An acknowledged record is lost: a."

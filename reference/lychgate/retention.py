@@ -15,8 +15,8 @@ import math
 from lychgate.errors import ConfigError
 from lychgate.records import as_number
 
-_SHARE = 20  # A dead task is kept too long by at most the period divided by this number.
-_SWEEP_S_MAX = 3600.0  # A dead task is also kept too long by at most this many seconds.
+_SHARE = 20  # A dead task outlives its period by at most the period divided by this number.
+_SWEEP_S_MAX = 3600.0  # It never outlives its period by more than this many seconds.
 
 
 def check_period(seconds: float | None) -> float | None:

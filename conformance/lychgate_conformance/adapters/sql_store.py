@@ -33,9 +33,7 @@ from lychgate_conformance.verdict import UsageError
 
 SERVER = "LYCHGATE_SQL_URL"
 RUN = "LYCHGATE_SQL_RUN"
-"""The value of this variable is part of the name of each schema of a run, so that the run can drop
-them all.
-"""
+"""Each schema of a run has this variable's value in its name, so that the run can drop them all."""
 
 
 class SqlStore(Sql):

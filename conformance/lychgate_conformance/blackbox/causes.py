@@ -51,9 +51,7 @@ class Diagnosis:
     """These fsyncs are missing."""
     has_other_causes: bool = False
     proof: CrashCounts | None = None
-    """This counts the states that were tried with all these syncs, if no state needed a further
-    sync.
-    """
+    """This counts the states that were tried with all these syncs, if none needed another sync."""
 
 
 def diagnose(

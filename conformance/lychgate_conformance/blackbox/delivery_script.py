@@ -6,6 +6,8 @@
 
 A key stands for the item that was put under it. A word about that item presents the receipt of the
 item's last claim. The clock stands still, so that no lease expires during a script.
+
+A *word* is one operation of a script, such as `put:a` (see `dialect`).
 """
 
 from __future__ import annotations
@@ -146,9 +148,7 @@ class QueueScriptHistory(ScriptHistory):
     """
 
     stands: bool
-    """This says whether the clock stands still. If it runs, a call may have happened at
-    any time.
-    """
+    """If this is true, the clock stands still. Otherwise a call may have happened at any time."""
     initial: frozenset[QueueState] = frozenset((QueueState(),))
     _known: dict[int, frozenset[QueueState]] = field(default_factory=dict)
 

@@ -37,7 +37,7 @@ _METHODS = {
     "quarantine": ("quarantine",),
     **{name: (name,) for name in ("sync", "tick", "close", "items", "recover")},
 }
-"""Maps a word to the optional methods that a backend needs for it."""
+"""Maps a kind of word to the optional methods that a backend needs for it."""
 
 YEAR_9999 = 253_370_764_800.0
 

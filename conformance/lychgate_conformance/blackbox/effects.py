@@ -41,9 +41,7 @@ class Effects:
         self.processes = processes
         self.outside = OutsideFiles(self.disk)
         self.rebuilt: tuple[str, ...] = REBUILT
-        """These are the suffixes of the files that the store rebuilds on opening, and may therefore
-        map.
-        """
+        """The store rebuilds files with these suffixes on opening, and may therefore map them."""
         self.follows_maps = False
         self.failed: dict[int, int] = {}
         """Maps each directory whose fsync has failed to the length of the log at that time."""

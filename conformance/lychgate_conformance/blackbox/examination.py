@@ -2,6 +2,8 @@
 
 `crash.listing` gives the states, a `Checker` lets the store read each of them, and the history of
 the script says what the store may show at that moment.
+
+A *word* is one operation of a script, such as `task:a` (see `dialect`).
 """
 
 from __future__ import annotations

@@ -1,8 +1,10 @@
-"""Describes a failure in words: the history, the crash state, and what the crash has lost.
+"""Describes a failure in prose: the history, the crash state, and what the crash has lost.
 
 The text is complete, so that the reader has to look nothing up. Its digest identifies the content
 of the crash state. File names that contain process ids or random parts make the digest differ from
 run to run, but running the same case finds the failure again.
+
+A *word* is one operation of a script, such as `task:a` (see `dialect`).
 """
 
 from __future__ import annotations
@@ -58,7 +60,7 @@ def explain(failure: CrashFailure) -> str:
 
 
 def effect(failure: CrashFailure) -> str:
-    """Return what the store does wrong, in words that do not depend on ids or the history."""
+    """Return what the store does wrong, in terms that do not depend on ids or the history."""
     return effect_of(problem(failure))
 
 

@@ -1,6 +1,8 @@
 """Records scripts on one backend, and prepares the examinations of their crash states.
 
 With a server (`protocol.served`), it is the server whose files are recorded and crashed.
+
+A *word* is one operation of a script, such as `task:a` (see `dialect`).
 """
 
 from __future__ import annotations

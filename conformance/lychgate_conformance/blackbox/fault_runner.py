@@ -9,6 +9,8 @@ A store on a server is read in place.
 
 A run counts only if the error hit a file of the store or a connection to it. Otherwise the run
 proves nothing, whatever its outcome.
+
+A *word* is one operation of a script, such as `task:a` (see `dialect`).
 """
 
 from __future__ import annotations
@@ -74,7 +76,7 @@ class Faulted:
     answered: list[Answered]
     """These are all words with their results, including those after the injected error."""
     left: Left
-    """This is the files at the end, or the world whose store lies on a server."""
+    """This holds the files at the end, or the world whose store lies on a server."""
     recorded: Recorded | None
     """This is the recording, or None if it was not wanted or could not be followed."""
     struck: int

@@ -2,6 +2,8 @@
 
 Any word may raise, and the adapter may even die. After the injected error has ended, the store is
 opened again if necessary, and some more words test whether it still works.
+
+A *word* is one operation of a script, such as `task:a` (see `dialect`).
 """
 
 from __future__ import annotations

@@ -11,6 +11,8 @@ These requirements are checked in this order:
     works for that process.
   * The same holds for what a power cut leaves at any moment after the injected error. A failed
     sync has lost its data, until that data is written again.
+
+A *word* is one operation of a script, such as `task:a` (see `dialect`).
 """
 
 from __future__ import annotations

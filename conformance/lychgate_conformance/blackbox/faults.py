@@ -9,6 +9,8 @@ any user may do for their own processes. The write then ends at the limit, and t
 EFBIG, much as it would get ENOSPC from a full disk. The limit applies only to regular files, so the
 adapter can still reply. A limit of 0 makes every write fail from one word on. In the same way,
 RLIMIT_NOFILE makes every open fail with EMFILE.
+
+A *word* is one operation of a script, such as `task:a` (see `dialect`).
 """
 
 from __future__ import annotations
@@ -83,17 +85,13 @@ class Fault:
     limit: Limit | None = None
     """If there is also a strike, the limit is lifted after the call that is struck."""
     stays: bool = False
-    """This says whether the error lasts until the script is done, instead of for one
-    call or word.
-    """
+    """If this is true, the error lasts until the script is done, and not for one call or word."""
     error: str = ""
     """The limit causes this error. If this is empty, the limit causes a short write."""
     file: str = ""
     """This names the file, without numbers, that a short write or an injected error hits."""
     recovers: bool = False
-    """This says whether the caller reacts to an error with `recover`, and not by opening the queue
-    again.
-    """
+    """If this is true, the caller reacts to an error with `recover`, and not by reopening."""
 
     def __str__(self) -> str:
         return self.text

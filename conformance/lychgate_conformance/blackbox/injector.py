@@ -9,6 +9,8 @@ started through `seccomp`, by putting `Injector.words` in front of its command.
 
 A call with an injected error is never made, so its connection would go on working. A real kernel
 behaves like that only for EINTR. The socket is therefore really shut down before the call returns.
+
+A *word* is one operation of a script, such as `task:a` (see `dialect`).
 """
 
 from __future__ import annotations

@@ -9,6 +9,8 @@ happen is reported, and never taken for a pass.
 
 For a store behind a connection, the adapter is killed before every send and every receive, and the
 store is then read on its server.
+
+A *word* is one operation of a script, such as `task:a` (see `dialect`).
 """
 
 from __future__ import annotations

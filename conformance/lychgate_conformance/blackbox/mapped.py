@@ -43,7 +43,7 @@ class MappedEvent:
     tid: int
     time_ns: int
     held: str
-    """This is the name of the call at which it was seen."""
+    """The event was seen at a call with this name."""
     path: str
     pages: dict[int, bytes]
     synced: range | None = None

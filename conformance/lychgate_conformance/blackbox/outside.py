@@ -32,9 +32,7 @@ class KnownFile:
     """Describes the file that a descriptor or an outside path leads to."""
 
     inode: int | None = None
-    """This is the file's number on the recorded disk. If it is set, the other fields
-    mean nothing.
-    """
+    """This is the file's number on the recorded disk. If it is set, no other field counts."""
     kind: OpKind = OpKind.FILE
     data: bytearray | None = None
     """This holds the bytes of a file or the target of a link, if the program has made all of it."""

@@ -157,9 +157,7 @@ class TracedWorkers:
         self.left = left
         self.base = memory_directory("lychgate-workers-")
         self.remote = not target.capabilities.uses_path
-        """This says whether the store lies behind a connection. Paths below `base` then only name
-        stores.
-        """
+        """If this is true, the store lies behind a connection, and paths only name stores."""
         self.tracer = Tracer()
         self._pool = pool
         self._hosts: dict[int, KillableHost] = {}

@@ -89,7 +89,7 @@ class Recording:
     steps: list[Step] = field(default_factory=list)
     spoken: list[OutputLine] = field(default_factory=list)
     rebuilt: tuple[str, ...] = REBUILT
-    """These are the suffixes of the files that the store rebuilds on opening."""
+    """The store rebuilds files with these suffixes on opening."""
     elsewhere: list[str] = field(default_factory=list)
     """These are the files outside the world that the run has changed."""
     first_read: dict[int, int] = field(default_factory=dict)

@@ -8,6 +8,8 @@ The words before the first bar prepare the store. After that bar come the word o
 numbers of the calls before which it is paused. `@reply` pauses it before it writes its reply. Each
 further part says what the other workers do during one pause. With `kill`, worker 1 is killed at the
 last pause. `schedule_runner` plays schedules.
+
+A *word* is one operation of a script, such as `task:a` (see `dialect`).
 """
 
 from __future__ import annotations

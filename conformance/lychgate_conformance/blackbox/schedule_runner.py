@@ -7,6 +7,8 @@ time-out is a valid result while worker 1 is paused, and shortly afterwards.
 At the end each worker adds a task, lists what it sees, and closes the store. A new process then
 lists, adds and lists again. One order of all calls must explain all results (`oracle/tasks.py`).
 A server may still execute a request shortly after the worker that sent it was killed.
+
+A *word* is one operation of a script, such as `task:a` (see `dialect`).
 """
 
 from __future__ import annotations

@@ -18,7 +18,7 @@ from lychgate_conformance.capabilities import Capabilities
 from lychgate_conformance.verdict import CaseEnd, NoConnection, NotMeasured, NotSupported
 
 About = Callable[[Syscall], str | None]
-"""Names what a call is about in words that are equal in every run. None means not the store."""
+"""Names what a call is about, in the same text in every run. None means not the store."""
 
 CONNECTION = "the connection"
 

@@ -103,9 +103,7 @@ class Answered:
     reply: Json
     at: int = -1
     alone: bool = True
-    """This says whether an open must adopt all that others left. An unreadable file excuses it
-    (W14).
-    """
+    """If this is true, an open must adopt all that others left, except unreadable files (W14)."""
 
     @property
     def error(self) -> Json | None:

@@ -43,7 +43,7 @@ def strace_path() -> str | None:
 def options(
     output: Path, calls: Iterable[str], *, quick: bool = True, raw: Sequence[str] = ()
 ) -> list[str]:
-    """Return the words before `-- COMMAND` or `-p PID`, which trace all children into `output`.
+    """Return the arguments before `-- COMMAND` or `-p PID`, which trace all children into `output`.
 
     strace leaves out the `calls` that this machine does not have. It does not print the data of the
     calls in `raw`.

@@ -39,7 +39,7 @@ class Traced:
     """Holds one adapter that runs under strace."""
 
     def __init__(self, target: Target, output: Path, prefix: Sequence[str] = ()) -> None:
-        """Start the adapter. The words of `prefix` are put in front of strace's command."""
+        """Start the adapter. The items of `prefix` are put in front of strace's command."""
         self.output = output
         options = strace.options(output, RECORDED, raw=RAW)
         words = [*prefix, *options, "--"]

@@ -3,6 +3,8 @@
 The second worker sees what the first left in the cache, although that may not be on the disk. For
 example, it may fsync its own bytes in a file whose rename is not yet durable. A power cut then
 loses those bytes (D32, D19).
+
+A *word* is one operation of a script, such as `task:a` (see `dialect`).
 """
 
 from __future__ import annotations

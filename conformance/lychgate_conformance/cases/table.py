@@ -8,6 +8,8 @@ The id of such a case consists of the level, the operation and the column, as in
 A pause has a second operation, which another process does meanwhile. So the case for a pause tries
 every operation of the profile as the second one, unless `why_not_paired` has a reason. The cases
 with the number 108 repeat a change after a kill (`_repetitions`).
+
+A *word* is one operation of a script, such as `task:a` (see `blackbox.dialect`).
 """
 
 from __future__ import annotations

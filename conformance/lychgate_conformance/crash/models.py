@@ -51,39 +51,39 @@ class Model:
     name: str
     order: Order
     data_before_size: bool = False
-    """This says whether the bytes of a write are durable before its size."""
+    """If this is true, the bytes of a write are durable before its size."""
     torn_prefixes: bool = False
-    """This says whether a file's last unsynced write may end at any byte, with its data
+    """If this is true, a file's last unsynced write may end at any byte, with its data
     or without.
     """
     growth_in_floats: bool = False
-    """This says whether even growth inside an allocated block enters the journal only after
+    """If this is true, even growth inside an allocated block enters the journal only after
     writeback.
     """
     zero_before_cut: bool = True
-    """This says whether the tail of the last kept block is zeroed before the smaller size is
+    """If this is true, the tail of the last kept block is zeroed before the smaller size is
     durable.
     """
     cut_is_whole: bool = False
-    """This says whether the bytes that a truncation changes, and later ones, appear only together
+    """If this is true, the bytes that a truncation changes, and later ones, appear only together
     with it.
     """
     atomic_rename: bool = True
     split_cross_rename: bool = False
-    """This says whether a rename between directories is two independent steps."""
+    """If this is true, a rename between directories is two independent steps."""
     frees_early: bool = False
-    """This says whether another file may reuse a freed block before the freeing is durable."""
+    """If this is true, another file may reuse a freed block before the freeing is durable."""
     replace_flushes: bool = False
-    """This says whether a rename over an existing name waits for the bytes of what it moves."""
+    """If this is true, a rename over an existing name waits for the bytes of what it moves."""
     replace_allocates: bool = False
-    """This says whether such a rename waits only for the size of the file, whose bytes may still be
+    """If this is true, such a rename waits only for the size of the file, whose bytes may still be
     NULs.
     """
     fills: tuple[bytes, ...] = (NUL,)
     unit: int = BLOCK_BYTES
     lying_flush: bool = False
     hollow_syncs: bool = False
-    """This says whether the sync of a directory may return 0 and do nothing, after one
+    """If this is true, the sync of a directory may return 0 and do nothing, after one
     that failed.
     """
 

@@ -68,8 +68,8 @@ class Timeline:
         self._order(range(len(replay.changes)))
         syncs = _Syncs(self)
         self.settled_at = {it: syncs.settled_at.get(it, NEVER) for it in self.numbers}
-        """This holds the first moment at which a change is durable, or was discarded by a failed
-        sync.
+        """This maps each change to the moment at which it became durable or a failed
+        sync lost it.
         """
         self.discarded = syncs.discarded
 

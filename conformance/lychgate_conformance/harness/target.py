@@ -60,7 +60,7 @@ class Target:
 
     @property
     def words(self) -> tuple[str, ...]:
-        """Return the words that name the backend on a command line."""
+        """Return the arguments that name the backend on a command line."""
         return (self.name,) if self.command is None else ("--", *self.command.words)
 
     def new_host(self) -> Host:

@@ -61,7 +61,7 @@ class _Staying:
 class CommandChecker:
     """Runs a checker. Use it as a context manager. `files` is the directory of the real files.
 
-    The checker runs in other directories, so a word of its command that names a file outside
+    The checker runs in other directories, so an argument of its command that names a file outside
     `files` is made absolute.
     """
 

@@ -101,7 +101,7 @@ class ServerPlace:
 
     @property
     def prefix(self) -> tuple[str, ...]:
-        """Return the words in front of a backend's command that tell it this address."""
+        """Return the arguments in front of a backend's command that tell it this address."""
         return ("env", *(f"{name}={value}" for name, value in self.environment.items()))
 
     def filled(self, words: Sequence[str]) -> list[str]:
@@ -118,7 +118,7 @@ class ServerPlace:
                 os.lchown(path, account.pw_uid, account.pw_gid)
 
     def start(self, tracer: Sequence[str] = ()) -> None:
-        """Start the server on `directory`. `tracer` are words in front of its command."""
+        """Start the server on `directory`. `tracer` has arguments in front of its command."""
         assert self._warden is None, "a server runs here already"
         Path(self._socket).unlink(missing_ok=True)
         self.hand_over()

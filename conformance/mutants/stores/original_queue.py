@@ -54,9 +54,7 @@ def _write(path: Path, mode: str, data: bytes) -> None:
 
 
 class OriginalQueue:
-    """This queue has a segmented log of events, and compacts it into a new generation when it is
-    full.
-    """
+    """This queue has a segmented log of events, which it compacts when the log is full."""
 
     claims: ClassVar[Mapping[str, object]] = {
         "profile": "delivery",

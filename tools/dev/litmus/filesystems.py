@@ -22,7 +22,7 @@ class FileSystem:
     model: str
     """This file-system model must allow every state that is found here."""
     in_portable: bool
-    """This says whether `portable`, the default file-system model, must allow those
+    """If this is true, `portable`, the default file-system model, must allow those
     states as well.
     """
     size: int
@@ -30,9 +30,7 @@ class FileSystem:
     package: str
     options: str = ""
     commits_apart: bool = False
-    """This says whether it takes a special call to commit metadata without the data, as
-    on btrfs.
-    """
+    """If this is true, it takes a special call to commit metadata without the data, as on btrfs."""
 
 
 _EXT4 = (

@@ -41,7 +41,7 @@ class Rates:
     cold: float
     """This is the rate when every crash state is recovered as a whole."""
     loops: float
-    """These are the millions of iterations of an empty loop in a second."""
+    """An empty loop makes this many million iterations in a second."""
 
 
 def measure(workload: str = WORKLOAD) -> Rates:

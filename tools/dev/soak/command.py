@@ -64,8 +64,6 @@ class Plan:
 
 
 class Fleet:
-    """Holds the worker processes, and replaces each one that has ended."""
-
     """Starts the worker processes, and replaces each one that ends."""
 
     def __init__(self, url: str, journal: Journal, size: int) -> None:

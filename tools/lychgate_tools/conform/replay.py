@@ -155,7 +155,7 @@ def _schedule(said: Any, case_id: str) -> str:
 
 def _shown(said: Any, ids: tuple[str, ...], whole: bool, path: Path) -> Report:
     """Run the cases again, and write a page about the last crash that made one fail."""
-    # This module loads the simulator, which is slow.
+    # The import loads the simulator, which is slow.
     from lychgate_tools.page import from_failure, output
 
     found: list[CrashFailure] = []

@@ -78,9 +78,7 @@ class Totals:
     images: int = 0
     """This counts the crash states, summed over the distinct sets of crash states."""
     distinct: int = 0
-    """These are the crash states with a content that was not seen before, or 0 if they are not
-    counted.
-    """
+    """This counts the crash states with a new content. It is 0 if they are not counted."""
     recoveries: int = 0
     partial: Counter[str] = field(default_factory=Counter)
     findings: list[EngineFinding] = field(default_factory=list)

@@ -27,9 +27,7 @@ _LASTING = (errno.EIO, errno.ENOSPC, errno.EDQUOT, errno.EROFS, errno.EMFILE)
 """These errors may persist, so the sweep also lets every later call fail with them."""
 
 _HEADER = 9
-"""These are the bytes before the body of a line. A short write is tried on both sides
-of this edge.
-"""
+"""This many bytes precede the body of a line. A short write is tried on both sides of them."""
 
 
 def calls_made(target: SimulatedEngine, workload: Workload) -> list[tuple[str, int, str]]:

@@ -29,7 +29,7 @@ _FDS_MAX = 1024
 
 
 class SimFs:
-    """Describes one process on a machine."""
+    """Simulates one process on a machine."""
 
     def __init__(self, machine: Machine) -> None:
         self._machine = machine

@@ -52,7 +52,7 @@ class MachineProcess(Protocol):
 
 
 class Machine(MountedDisk):
-    """Describes a disk that several processes share, from one mount to the next crash."""
+    """Simulates a disk that several processes share, from one mount to the next crash."""
 
     def __init__(
         self,

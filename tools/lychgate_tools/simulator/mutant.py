@@ -30,7 +30,7 @@ class EngineMutant:
 
     name: str
     about: str
-    """This says what is wrong with it, and the requirement that it breaks."""
+    """This says what is wrong with the mutant, and which requirement it breaks."""
     edits: tuple[Edit, ...]
     part: str = ""
     """This part of the campaign shows the bug."""

@@ -34,7 +34,7 @@ class Kill:
     finding: EngineFinding | None
     """This is None if the search found nothing."""
     part: str
-    """This is the part of the campaign that showed it, or the last one that was tried."""
+    """This part of the campaign has shown the bug, or else was the last one that was tried."""
     led: bool
     images: int
     runs: int

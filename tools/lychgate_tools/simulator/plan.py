@@ -54,7 +54,7 @@ class Setting:
 
 @dataclass(frozen=True, slots=True)
 class RunPlan:
-    """Describes one run."""
+    """Holds everything that determines one run."""
 
     workload: Workload
     target: str = ENGINE

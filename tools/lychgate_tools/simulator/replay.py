@@ -38,7 +38,7 @@ class Playback:
         self.run = SimulatedRun(target, self.plan)
         self.taken: list[int] = []
         self.broken = ""
-        """This is the guarantee that was violated, or ""."""
+        """This names the guarantee that was violated. It is empty if none was."""
         self.seen: RecoveryOutcome | None = None
         """This says what a new process saw when it opened the store after the last crash."""
         it = plan.setting

@@ -59,7 +59,7 @@ def _run(
         print_json({"plan": str(plan), "target": plan.target, "broken": text or None, "run": said})
     else:
         output.say(draw.text(trace, output.columns(), full))
-        print(f"VIOLATED {text}" if text else "every guarantee holds")
+        print(f"This run violates a guarantee. {trace.verdict}" if text else trace.verdict)
     return ExitCode.SHORT if text else ExitCode.OK
 
 

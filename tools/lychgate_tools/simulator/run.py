@@ -47,9 +47,7 @@ _OPEN = [(0, WorkloadStep("open"))]
 
 
 class SimulatedRun:
-    """Describes one phase of a plan: its workload, or the setting's `second` steps
-    after a reboot.
-    """
+    """Runs one phase of a plan: its workload, or the setting's `second` steps after a reboot."""
 
     def __init__(
         self, target: SimulatedEngine, plan: RunPlan, reboot: Reboot | None = None

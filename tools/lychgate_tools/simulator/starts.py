@@ -44,7 +44,7 @@ TEMPORARY = f"{_DIR}/{temporary_name(dead_data_name(PREFIX))}"
 
 @dataclass(frozen=True, slots=True)
 class Start:
-    """Holds a crash state and what it holds."""
+    """Holds a crash state, and the records that it contains."""
 
     state: CrashState
     dead: tuple[Record, ...] = ()

@@ -20,7 +20,7 @@ ENGINE = "engine"
 
 
 class SimulatedEngine:
-    """Describes the engine, or the mutant with this name. An unknown name raises UserError."""
+    """Stands for the engine, or the mutant with this name. An unknown name raises UserError."""
 
     def __init__(
         self,

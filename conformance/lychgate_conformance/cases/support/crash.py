@@ -1,4 +1,7 @@
-"""The cases of levels 2 and 3 use these functions to check the crash states of a script."""
+"""The cases of levels 2 and 3 use these functions to check the crash states of a script.
+
+A *word* is one operation of a script, such as `task:a` (see `blackbox.dialect`).
+"""
 
 from __future__ import annotations
 

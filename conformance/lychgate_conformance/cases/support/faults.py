@@ -2,6 +2,8 @@
 
 A first run without errors shows which calls the script makes. Then the script is run once for each
 injected error, which the code calls a `Fault`, and each run is judged.
+
+A *word* is one operation of a script, such as `task:a` (see `blackbox.dialect`).
 """
 
 from __future__ import annotations

@@ -3,6 +3,8 @@
 At most one of the two may have the queue. If the second one gets it, it does its other words before
 the first one goes on. The last one to have the queue enqueues an item, and a later process must
 find every change that was acknowledged to either of them.
+
+A *word* is one operation of a script, such as `put:a` (see `blackbox.dialect`).
 """
 
 from __future__ import annotations

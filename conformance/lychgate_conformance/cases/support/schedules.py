@@ -1,4 +1,7 @@
-"""The cases of level 5 use these functions to pause a worker at each of its system calls."""
+"""The cases of level 5 use these functions to pause a worker at each of its system calls.
+
+A *word* is one operation of a script, such as `task:a` (see `blackbox.dialect`).
+"""
 
 from __future__ import annotations
 
