@@ -75,7 +75,7 @@ def _succeed(explorer: Explorer, before: Script, after: Script, place: Strike) -
     stdout = first.output
     second = Traced(explorer.target, world.with_suffix(".second"))
     try:
-        first.ask({"do": "memory"}, explorer.left())  # Its reply shows that it has started.
+        first.ask({"do": "memory"}, explorer.left())  # A reply shows that the worker has started.
         attached = Attached(first.pid, output, RECORDED)
         injector.arm(explorer.base, [place])
         for number, word in enumerate(before.words):

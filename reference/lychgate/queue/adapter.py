@@ -86,7 +86,7 @@ class BackendStore:
         self._choosing = threads.lock()  # One thread at a time adopts and picks a task.
         self._next_look_for_older = -math.inf
         self._tokens = count(1)
-        self._state = threads.condition()  # It guards the following fields.
+        self._state = threads.condition()  # This lock guards the following fields.
         self._worker_id: str | None = None  # While this is None, the process is a producer.
         self._backend_knows_role = False
         self._calls: set[object] = set()

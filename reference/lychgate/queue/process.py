@@ -57,7 +57,7 @@ class Process:
         else:
             self.store = BackendStore(backend, clock, threads, self._stats)
         self.pressure = BackPressure(self.store, limits, clock, threads)
-        self._state = threads.condition()  # It guards the following fields.
+        self._state = threads.condition()  # This lock guards the following fields.
         self._worker: Worker | None = None
         self._run_thread: int | None = None
         self._is_stopping = False

@@ -108,7 +108,7 @@ class Pool:
             watch(self)
 
     def _start(self) -> None:
-        self._free = self._threads.condition()  # It guards the following fields.
+        self._free = self._threads.condition()  # This lock guards the following fields.
         self._lanes = {it: _Connections(1 if it is Lane.WRITER else self._size) for it in Lane}
         self._resting = False
         self._born = self._pid()

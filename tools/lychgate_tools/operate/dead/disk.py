@@ -85,7 +85,7 @@ class DiskDeadLetters:
 
     def _check_files(self, prefix: str, stats: Stats) -> None:
         """Reject a foreign store, and report a deleted file, before the lock file is touched."""
-        with suppress(OSError):  # If the action needs an unreadable file, it reports that itself.
+        with suppress(OSError):  # An action that needs an unreadable file reports the error.
             for other in check_names(self._fs, self._directory, prefix):
                 stats.report("foreign_files", not_understood(other))
         with suppress(OSError):
