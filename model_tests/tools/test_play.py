@@ -15,6 +15,7 @@ from dev.chapters.chapter import chapters
 from lychgate_tools.cli import main
 from lychgate_tools.play.game import END, Game
 from lychgate_tools.play.puzzles import PUZZLES, moments
+from lychgate_tools.ui import ExitCode
 
 ADD = "new;0;add:a"
 
@@ -233,3 +234,13 @@ def test_a_mistake_is_explained(
     """A wrong command line or move ends with exit code 4, and with a line that explains it."""
     assert main(["play", *words]) == 4
     assert text in capsys.readouterr().err
+
+
+def test_a_closed_stdin_ends_the_game(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Python has no `sys.stdin` if the shell has closed it."""
+    monkeypatch.setattr("sys.stdin", None)
+    assert main(["play"]) == ExitCode.OK
+
+
+def test_a_negative_number_of_kills_is_a_usage_error() -> None:
+    assert main(["play", "--mutant", "no-fsync-data", "--kills", "-1"]) == ExitCode.USAGE

@@ -54,6 +54,8 @@ class Program:
     def main(self, argv: Sequence[str] | None = None) -> int:
         """Run one subcommand and return its exit code. A traceback is always a bug of ours."""
         arguments = list(sys.argv[1:] if argv is None else argv)
+        if sys.stdin is None:  # The shell has closed it, so it has no lines to read.
+            sys.stdin = io.StringIO()
         for stream in (sys.stdout, sys.stderr):
             if isinstance(stream, io.TextIOWrapper):  # The locale may lack one of our characters.
                 stream.reconfigure(errors="backslashreplace")

@@ -106,6 +106,8 @@ def _play_freely(args: argparse.Namespace, words: Iterator[str], say: Say, is_pe
         raise UserError("--puzzle does not go with a WORKLOAD or --mutant", ExitCode.USAGE)
     workload = args.workload or find_mutant(args.mutant).workload
     kills = 1 if args.kills is None else args.kills
+    if kills < 0:
+        raise UserError(f"--kills takes 0 or more, and not {kills}", ExitCode.USAGE)
     try:
         game = Game(args.mutant or ENGINE, workload, args.model, kills)
     except ValueError as error:
