@@ -14,6 +14,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import tempfile
 import time
 from pathlib import Path
 from typing import Any
@@ -45,14 +46,15 @@ class Browser:
         program = next((found for it in _NAMES if (found := shutil.which(it))), None)
         if program is None:
             pytest.skip("Chromium is not installed: apt install chromium")
+        # Chromium binds a Unix socket in TMPDIR, and the path of `place` can be too long for one.
+        self._temporary = tempfile.TemporaryDirectory(prefix="browser-", ignore_cleanup_errors=True)
         theirs, self._to = os.pipe()
         self._from, ours = os.pipe()
         words = [program, *_OPTIONS, f"--user-data-dir={place}", "about:blank"]
         self._process = subprocess.Popen(
             [sys.executable, "-S", "-c", _PLACE, str(theirs), str(ours), *words],
             pass_fds=(theirs, ours),
-            # A killed browser leaves a directory in TMPDIR.
-            env={**os.environ, "TMPDIR": str(place)},
+            env={**os.environ, "TMPDIR": self._temporary.name},
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
@@ -152,3 +154,4 @@ class Browser:
         except ProcessLookupError:
             pass
         self._process.wait()
+        self._temporary.cleanup()

@@ -198,7 +198,7 @@ def test_expected_failures(saved: Path, tmp_path: Path, capsys: pytest.CaptureFi
     assert main(["conform", NEWEST_FIRST, *cases]) == 0
     out = capsys.readouterr().out
     assert "KNOWN FAIL  L0-DEAD-005" in out and "expected: issue 12" in out
-    assert "violates a guarantee in 1 cases, all of them expected" in out
+    assert "violates a guarantee in 1 case, as expected" in out
     assert main(["conform", CONTROL, *cases, "--json"]) == 1
     said = json.loads(capsys.readouterr().out)
     assert said["stale"] == {"L0-DEAD-005": "pass"} and said["verdict"] == "not conformant"

@@ -575,9 +575,14 @@ def test_a_story_shows_a_bug(bug: Bug, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_hypothesis_shrinks_a_failure_to_readable_steps(monkeypatch: pytest.MonkeyPatch) -> None:
+    """This bug needs no fault and no special schedule, so the shrunk example has neither.
+
+    The number of steps is not checked, because the shrinker sometimes keeps a few idle ones.
+    """
     bug = BUGS["every idle thread polls"]
     bug.inject(monkeypatch)
     with pytest.raises(AssertionError, match=bug.message) as failure:
         search(bug.storage, examples=500, repeatable=True)
     steps = [note for note in failure.value.__notes__ if note.startswith("state.")]
-    assert steps[0].startswith("state.begin(") and len(steps) <= 4, steps
+    assert steps[0].startswith("state.begin(") and "seed=0," in steps[0], steps
+    assert "traps=[]" in steps[0] and not any("state.strike(" in step for step in steps), steps

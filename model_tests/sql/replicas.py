@@ -58,7 +58,7 @@ class Standby(Primary):
             "--no-sync",
         ]
 
-    def _answers(self) -> bool:
+    def _accepts_connections(self) -> bool:
         try:
             psycopg.connect(self.plain_url).close()
         except psycopg.OperationalError:

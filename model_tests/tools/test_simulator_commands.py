@@ -59,7 +59,8 @@ def test_a_violation_ends_with_the_command_that_shows_it(
     # The workload has been shrunk.
     assert json.loads(finding["plan"])["workload"] == "new;0;task:t"
     assert main(["replay", finding["plan"]]) == ExitCode.SHORT
-    assert finding["text"] in capsys.readouterr().out
+    assert finding["text"] == "acknowledged-task-lost: t"
+    assert capsys.readouterr().out.endswith("An acknowledged task is lost: t.\n")
     assert main(["replay", finding["plan"], "--json"]) == ExitCode.SHORT
     assert as_json(capsys)["broken"] == finding["text"]
     assert main(arguments) == ExitCode.SHORT
