@@ -46,7 +46,11 @@ def test_evidence_that_no_longer_fits_is_recorded_again() -> None:
     entries["without-lock"]["steps"].pop()
     outdated = evidence.outdated(entries)
     assert list(outdated) == ["2-tail-repair", "without-lock"]
-    assert all(record() == recorded[name] for name, record in outdated.items())
+    entries |= {name: record() for name, record in outdated.items()}
+    assert entries["2-tail-repair"] == recorded["2-tail-repair"]
+    # The shrinker may end with other steps than last time, but they must fail in the same way.
+    assert entries["without-lock"]["error"] == recorded["without-lock"]["error"]
+    assert not evidence.outdated(entries)
 
 
 @pytest.mark.slow

@@ -13,7 +13,7 @@ import inspect
 import pkgutil
 import re
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from importlib import import_module
 from pathlib import Path
 
@@ -171,9 +171,6 @@ class CaseGroup:
     ) -> None:
         """Register a case that calls `play` with the context and these arguments."""
         self(case_id, title, requires, needs)(lambda context: play(context, *args, **options))
-
-    def needing(self, more: str) -> CaseGroup:
-        return replace(self, needs=f"{self.needs}, {more}")
 
 
 @functools.cache

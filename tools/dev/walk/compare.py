@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from typing import Any, Protocol
 
 from dev.walk.graph import Graph
@@ -35,7 +35,6 @@ class EngineBinding(ABC):
 
     def __init__(self, graph: Graph, config: str) -> None:
         self.graph = graph
-        self._allowed: dict[int, frozenset[tuple[str, str]]] = {}
 
     def value(self, state: int, variable: str) -> Any:
         return self.graph.value(state, variable)
@@ -44,26 +43,6 @@ class EngineBinding(ABC):
         """Return who takes the step of an edge, if exactly one program counter changes."""
         found = changed(self.value(source, "pc"), self.value(target, "pc"))
         return str(found[0]) if len(found) == 1 else ""
-
-    def allowed(self, state: int) -> frozenset[tuple[str, str]]:
-        """Return who may take which action. A step that changes nothing is open to everybody."""
-        if state not in self._allowed:
-            self._allowed[state] = frozenset(
-                ("" if target == state else self.who(state, action, target), action)
-                for action, target in self.graph.edges[state]
-            )
-        return self._allowed[state]
-
-    def check_steps(self, state: int, would: Iterable[tuple[str, str]]) -> None:
-        """Raise `Mismatch` if the engine would take a step that has no edge."""
-        allowed = self.allowed(state)
-        for who, action in would:
-            if (who, action) not in allowed and ("", action) not in allowed:
-                known = ", ".join(sorted(a for w, a in allowed if w == who)) or "nothing"
-                raise Mismatch(
-                    "the engine takes a step that the model cannot\n"
-                    f"- model  {who}: {known}\n+ engine {who}: {action}"
-                )
 
     def can_be_built(self, state: int) -> bool:
         """Return True if the engine can be put into this state without replaying a path to it."""
