@@ -39,11 +39,6 @@ class EngineBinding(ABC):
     def value(self, state: int, variable: str) -> Any:
         return self.graph.value(state, variable)
 
-    def who(self, source: int, action: str, target: int) -> str:
-        """Return who takes the step of an edge, if exactly one program counter changes."""
-        found = changed(self.value(source, "pc"), self.value(target, "pc"))
-        return str(found[0]) if len(found) == 1 else ""
-
     def can_be_built(self, state: int) -> bool:
         """Return True if the engine can be put into this state without replaying a path to it."""
         return True
