@@ -17,10 +17,15 @@ class Disk(lychgate.Disk):
 
     def __init__(self, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options)
-        try:
-            self.read_tasks([])
-        except BaseException:
-            with suppress(lychgate.StorageError):
-                # Nobody gets this object, so its locks would keep the tasks from other workers.
-                self.close()
-            raise
+        become_worker(self)
+
+
+def become_worker(disk: lychgate.Disk) -> None:
+    """Let a backend that was just opened adopt every orphan. Close it if that fails."""
+    try:
+        disk.read_tasks([])
+    except BaseException:
+        with suppress(lychgate.StorageError):
+            # Nobody gets this object, so its locks would keep the tasks from other workers.
+            disk.close()
+        raise

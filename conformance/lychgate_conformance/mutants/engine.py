@@ -16,6 +16,7 @@ from pathlib import Path
 from types import CodeType
 from typing import Any
 
+from lychgate_conformance.adapters.disk_worker import become_worker
 from lychgate_conformance.protocol.resolve import Factory
 
 
@@ -32,7 +33,7 @@ def patched_disk(name: str, file: Path, source: str) -> Factory:
 
     def factory(path: str, prefix: str, fsync_frequency: float) -> Any:
         disk = backend.Disk(path, prefix, fsync_frequency)
-        disk.read_tasks([])  # This adopts every orphan, as in adapters/disk_worker.py.
+        become_worker(disk)
         return disk
 
     return factory
