@@ -75,7 +75,8 @@ def outdated(entries: dict[str, Entry]) -> dict[str, Callable[[], Entry]]:
 def tlc_tasks() -> dict[str, TlcTask]:
     """Return the input of TLC for each story, and for each model that a chapter shows."""
     spec = own_spec()
-    modules = {name: spec.modules()[name] for name in ("DeadLetter", "DeadLetterBroken")}
+    sources = spec.modules()
+    modules = {name: sources[name] for name in ("DeadLetter", "DeadLetterBroken")}
     names = [it.model for it in switches().values()]
     names += [it.counterexample for it in chapters() if it.counterexample]
     tasks = {it.name: story(it, modules["DeadLetter"]) for it in chapters()}

@@ -30,7 +30,7 @@ def _switch(switch: Switch) -> str:
     found = traces.consequences(switch)
     trace = draw.stepper(found.counterexample) if found.counterexample else ""
     calls = "".join(f"<li>{frame.text(call)}</li>" for call in found.shrunk)
-    return f"""<div class="switch" data-switch="{switch.name}">
+    return f"""<div class="switch">
 <label><input type="checkbox" role="switch" autocomplete="off"> {frame.text(switch.label)}</label>
 <div class="consequences">
 {draw.paragraph("effect", switch.effect, "Broken on purpose.")}

@@ -8,7 +8,7 @@ from itertools import accumulate
 
 from dev.chapters import evidence, excerpts
 from dev.chapters.chapter import Chapter, Switch
-from lychgate_conformance.harness.case import all_cases
+from lychgate_conformance.harness.case import case_of
 from lychgate_tools.page import from_dead_letter
 from lychgate_tools.page.from_dead_letter import MODULE_PATH, Behaviour
 from lychgate_tools.page.trace import Excerpt, Step, Trace
@@ -90,7 +90,7 @@ def consequences(switch: Switch) -> Consequences:
 
 
 def _case(switch: Switch) -> str:
-    [case] = (it for it in all_cases() if it.id in switch.mutant.kills)
+    [case] = map(case_of, switch.mutant.kills)
     return (
         f"The conformance case `{case.id}` ({case.title}) fails on a backend with this gap, and "
         f"its message says `{switch.suite_says}`. To see that, run "
