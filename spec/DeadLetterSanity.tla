@@ -1,8 +1,7 @@
 ---------------------------------- MODULE DeadLetterSanity ----------------------------------
 (*******************************************************************************************)
 (* The guarantees of DeadLetter also hold if no call ever begins, or if the disk keeps     *)
-(* everything.  These properties rule out such mistakes in the model.  `lychgate mutate`   *)
-(* has found each of them missing, and survivors.toml lists what is still not noticed.     *)
+(* everything.  These properties rule out such mistakes in the model.                      *)
 (*******************************************************************************************)
 EXTENDS DeadLetter
 

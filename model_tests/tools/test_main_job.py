@@ -30,8 +30,6 @@ PARTS = [
 @pytest.mark.parametrize("part", PARTS, ids=lambda part: part.report)
 def test_every_part_is_a_valid_command_line(part: JobPart) -> None:
     assert parse([*part.command, "--json"]).json
-    if part.command[1] == "mutate":
-        assert Path(part.command[2]).with_suffix(".cfg").is_file()
 
 
 @pytest.mark.parametrize(
@@ -155,9 +153,3 @@ def test_ctrl_c_ends_the_run_and_all_that_it_has_started(tmp_path: Path) -> None
     assert b"Traceback" not in err
     assert processes_below(tmp_path) == []
     assert not (reports / "index.html").exists()
-
-
-def test_a_summary_of_mutants_shows_gaps_and_unreviewed_survivors() -> None:
-    counts = {"noticed": 7, "gap": 2, "unreviewed": 3, "survived": 0}
-    summary = main_job.summarise({"counts": counts, "idle_properties": []})
-    assert summary.startswith("7 noticed, 2 gap, 3 unreviewed; an unreviewed survivor may be a bug")

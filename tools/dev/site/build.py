@@ -75,7 +75,7 @@ _ORDER = (
     ),
     (
         "Understand",
-        ("spec-tour", "mutate", "file-system-spec", "testing", "decisions"),
+        ("spec-tour", "file-system-spec", "testing", "decisions"),
     ),
     ("Evidence", ("crash-results", "results", "litmus", "performance", "diagrams")),
 )

@@ -23,7 +23,8 @@ TLC looks for the conditions in the same run in which it checks the model. A gen
 adds formulas that are always true, and that print a number when a condition first holds. After
 that they only read a register (TLCGet), so they cost almost nothing.
 
-A property that reaches its condition may still be too weak. `lychgate mutate` looks for that.
+A property that reaches its condition may still be too weak. The rejected designs, which must
+violate a property, are the evidence against that.
 """
 
 from __future__ import annotations

@@ -2,5 +2,4 @@
 
 `toolchain` finds the jar and a Java, `runner` runs one model, `output` turns what TLC printed into
 a verdict, `values` reads TLA+ values, `cfg` reads model files, `sany` reads modules.
-`archive` makes Java start faster, and `helper` compiles the helper of `lychgate mutate`.
 """

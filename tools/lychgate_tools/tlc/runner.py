@@ -19,8 +19,8 @@ Each option prevents a failure that we have seen:
 Each run is a process of its own, with nothing but TLC's jar on its class path. No run can
 influence another, and no code of ours takes part in a verdict.
 
-The modules are first copied into the private directory. A path with spaces, a read-only checkout
-and a mutant therefore need no special treatment.
+The modules are first copied into the private directory. A path with spaces and a read-only
+checkout therefore need no special treatment.
 """
 
 from __future__ import annotations
@@ -31,13 +31,13 @@ import subprocess
 import tempfile
 import threading
 import time
-from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from types import TracebackType
 
-from lychgate_tools.tlc import archive, cfg
+from lychgate_tools.tlc import cfg
 from lychgate_tools.tlc.output import Output, TlcVerdict, judge
 from lychgate_tools.tlc.toolchain import Toolchain, environment
 
@@ -55,7 +55,6 @@ class TlcTask:
     memory: str = "1g"
     timeout_s: float | None = None
     extra: tuple[str, ...] = ()  # These are further arguments of TLC, e.g. -dump.
-    lenient: bool = False  # This says whether to accept a run with or without a check of liveness.
 
 
 @dataclass(frozen=True)
@@ -106,7 +105,7 @@ class Runner:
         words += [] if task.deadlock else ["-deadlock"]
         words += [*task.extra, "MODEL.tla"]
         start, output = time.monotonic(), Output(on_progress=on_progress)
-        with self._java(task, [self.tools.jar], words) as java:
+        with self._java(task, words) as java:
             for line in java.child.stdout or ():
                 output.feed(line)
             code = java.child.wait()
@@ -114,13 +113,6 @@ class Runner:
         output.finish()
         verdict = self._judge(task, output, code, stderr, java.timed_out.is_set())
         return TlcRun(verdict, time.monotonic() - start, output)
-
-    def lines(
-        self, task: TlcTask, classes: Path, program: Sequence[str]
-    ) -> Generator[str, None, None]:
-        """Yield what a Java program in `classes` prints, until it ends or the time is over."""
-        with self._java(task, [self.tools.jar, classes], program) as java:
-            yield from java.child.stdout or ()
 
     def _judge(
         self, task: TlcTask, output: Output, code: int, stderr: str, timed_out: bool
@@ -132,13 +124,10 @@ class Runner:
             return TlcVerdict("error", kind="timeout", detail=detail)
         properties = cfg.parse(task.config).properties
         only = properties[0] if len(properties) == 1 else ""
-        liveness = None if task.lenient else task.liveness
-        return judge(output, code, stderr, liveness, only)
+        return judge(output, code, stderr, task.liveness, only)
 
     @contextmanager
-    def _java(
-        self, task: TlcTask, class_path: Sequence[Path], program: Sequence[str]
-    ) -> Iterator[_Java]:
+    def _java(self, task: TlcTask, program: Sequence[str]) -> Iterator[_Java]:
         """Run Java in a private directory with the task's files. Both are gone afterwards."""
         with tempfile.TemporaryDirectory(prefix="lychgate-tlc-") as name:
             private = Path(name)
@@ -149,14 +138,13 @@ class Runner:
                 f"-Xmx{task.memory}",
                 *(["-XX:TieredStopAtLevel=1"] if task.small else []),
                 "-XX:+UseParallelGC",
-                *archive.flags(self.tools.archive),
                 "-XX:+ExitOnOutOfMemoryError",
                 "-XX:GCTimeLimit=90",
                 "-XX:GCHeapFreeLimit=5",
                 f"-Djava.io.tmpdir={private}",
                 f"-Duser.home={private}",
                 "-cp",
-                os.pathsep.join(map(str, class_path)),
+                str(self.tools.jar),
                 *program,
             ]
             child = self._start(command, private)

@@ -1,8 +1,8 @@
 """Parses TLA+ modules with SANY, the parser of the TLA+ tools, into definitions and expressions.
 
 SANY's XML export gives every expression with its place in the source and its level (0 constant,
-1 state, 2 action, 3 temporal). We use it to list the actions of a next-state relation, to read the
-conditions of properties, and to make mutants.
+1 state, 2 action, 3 temporal). We use it to list the actions of a next-state relation, and to read
+the conditions of properties.
 """
 
 from __future__ import annotations
@@ -16,7 +16,6 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from lychgate_tools.check.spec_text import Source
-from lychgate_tools.tlc import archive
 from lychgate_tools.tlc.java import run
 from lychgate_tools.tlc.output import complaint
 from lychgate_tools.tlc.runner import place
@@ -153,7 +152,7 @@ def parse(tools: Toolchain, modules: Mapping[str, str], root: str) -> Parsed:
 
 
 def _java(tools: Toolchain, private: Path, *command: str) -> bytes:
-    java = [str(tools.java), "-Xss8m", "-XX:TieredStopAtLevel=1", *archive.flags(tools.archive)]
+    java = [str(tools.java), "-Xss8m", "-XX:TieredStopAtLevel=1"]
     try:
         return run(java, tools.jar, private, command, environment(), _TIMEOUT_S).stdout
     except subprocess.TimeoutExpired as error:

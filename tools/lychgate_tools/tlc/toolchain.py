@@ -31,7 +31,6 @@ import zipfile
 from dataclasses import dataclass
 from pathlib import Path
 
-from lychgate_tools.tlc import archive
 from lychgate_tools.tlc.java import run
 from lychgate_tools.ui import ExitCode, UserError
 
@@ -55,7 +54,6 @@ _PROBE_TIMEOUT_S = 60
 class Toolchain:
     jar: Path
     java: Path
-    archive: Path | None = None  # This makes Java start faster (see tlc/archive.py).
     name: str = "TLC"  # The name includes the version, as in "TLC 2.19".
 
     def subject(self, spec: Path) -> dict[str, str]:
@@ -70,8 +68,7 @@ class Toolchain:
 def find() -> Toolchain:
     """Return TLC and Java, and download them if necessary. Raise `UserError` if that fails."""
     jar, java = find_jar(), find_java()
-    classes = archive.find(jar, java, cache_dir(), environment())
-    return Toolchain(jar, java, classes, _name(jar, java))
+    return Toolchain(jar, java, _name(jar, java))
 
 
 def environment() -> dict[str, str]:
