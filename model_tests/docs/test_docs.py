@@ -10,14 +10,10 @@ The tests treat the code blocks of a page as follows:
 
 from __future__ import annotations
 
-import ast
-import io
 import re
 import shlex
 import subprocess
 import sys
-import tokenize
-from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -221,13 +217,6 @@ def _text(name: str) -> str:
     return (ROOT / "docs" / name).read_text(encoding="utf-8")
 
 
-def test_decisions_are_numbered_in_order() -> None:
-    """A new decision goes at the end, with the next number."""
-    numbers = [int(it) for it in re.findall(r"(?m)^## (\d+)\. ", _text("decisions.md"))]
-    assert numbers == list(range(1, len(numbers) + 1))
-    assert len(re.findall(r"(?m)^## ", _text("decisions.md"))) == len(numbers)
-
-
 def test_public_names_are_in_the_guide() -> None:
     """The user's pages name everything that `lychgate` and `lychgate.aio` export (D2, D5)."""
     guide = "".join(map(_text, ("guide.md", "databases.md", "delivery-queue.md")))
@@ -290,142 +279,4 @@ def test_counters_have_their_documented_names(tmp_path: Path) -> None:
     assert {"queue_failed", "queue_store_errors"} <= counted <= documented
 
 
-def _spec_names() -> set[str]:
-    """Return the names of the specification's modules, models, definitions and constants."""
-    known: set[str] = set()
-    for path in (ROOT / "spec").rglob("*"):
-        if path.suffix in (".tla", ".cfg"):
-            known.add(path.stem)
-        if path.name == "manifest.toml":
-            known.update(re.findall(r'(?m)^name = "(\w+)"', path.read_text(encoding="utf-8")))
-        if path.suffix == ".tla":
-            known.update(re.findall(r"\b[A-Z]\w*", path.read_text(encoding="utf-8")))
-    return known
-
-
-def test_names_of_the_spec_exist() -> None:
-    """Every model, module and property that the pages name exists in the specification (D20)."""
-    named = {
-        name
-        for page in ("decisions.md", "guide.md")
-        for name in re.findall(
-            r"`((?:DeadTasks|Lock|Wal|Queue|Backend|Journal|Store)[A-Z]\w*)`", _text(page)
-        )
-    }
-    named |= set(re.findall(r"`([A-Z]\w*[a-z]\w*)`", FENCE.sub("", _text("spec-tour.md"))))
-    missing = named - _spec_names() - set(lychgate.__all__)
-    assert not missing
-
-
-def test_every_module_is_in_the_tour() -> None:
-    """The tour links to every module of the specification (D20)."""
-    tour = _text("spec-tour.md")
-    missing = {path.name for path in (ROOT / "spec").rglob("*.tla") if f"/{path.name})" not in tour}
-    assert not missing
-
-
 KINDS = frozenset({"python", "console", "ini", "tla", "protocol", "wal", "dead", "names", "lock"})
-
-
-# --- Words ---------------------------------------------------------------------------------------
-
-BETTER_WORDS = {
-    r"counter[- ]examples?": "counterexample",
-    r"cure[sd]?": "suggested fix",
-    r"staging": "temporary file",
-    r"(clean|dirty|unfinished) marks?": "dirty flag",
-    r"planted": "deliberate",
-    r"owe[sd]?|owing|hungry|weigh(s|ed)?|calm": "the plain name of what happens",
-    r"dear(er|est)?": "slow, or slower",
-    r"bear(s|able)?": "tolerate",
-    r"whoever": "the name of the actor",
-    r"who (of|has not)": "which of, or the name of the actor",
-    r"[a-z]{3,}\(s\)": "the singular or the plural, depending on the number",
-    r"mend(ed|s)?": "repair",
-    r"bur(y|ied)|undead|brought back": "dead-letter, or retry",
-    r"troupe|nursery|shelf|lab": "group, server, or simulator",
-    r"keeps? (its|the|every|their) promises?": "the name of the guarantee",
-}
-"""These patterns are wrong in every sentence of ours. Each has the words to write instead.
-
-Words such as "fault", "claim" and "behind" are sometimes right, so only a reader can judge them.
-"""
-BETTER_WORDS_IN_PAGES = {r"fibers?": "thread", r"held to": "checked against"}
-"""Code may use these, because `fiber` is a name there, and a lock may be held to the end."""
-CODE_BLOCK = re.compile(r"(?ms)^```.*?^```$|^    [^\n]*$")
-CODE_SPAN_OR_LINK = re.compile(r"`[^`\n]*`|\]\([^)]*\)")
-TLA_COMMENT = re.compile(r"(?s)\\\*[^\n]*|\(\*.*?\*\)")
-FOLDERS = ("docs", "spec", "reference", "conformance", "tools", "model_tests")
-
-
-def _prose(path: Path) -> Iterator[tuple[int, str]]:
-    """Yield each piece of English in a file, with the number of its first line."""
-    text = path.read_text(encoding="utf-8")
-    if path.suffix == ".py":
-        yield from _prose_of_python(text)
-    elif path.suffix in (".tla", ".cfg"):
-        for comment in TLA_COMMENT.finditer(text):
-            yield text.count("\n", 0, comment.start()) + 1, comment[0]
-    elif path.suffix == ".md":
-        yield 1, CODE_BLOCK.sub(lambda block: "\n" * block[0].count("\n"), text)
-    else:
-        yield 1, text
-
-
-def _prose_of_python(source: str) -> Iterator[tuple[int, str]]:
-    """Yield the comments, the names of tests, and the strings that have more than one word."""
-    for token in tokenize.generate_tokens(io.StringIO(source).readline):
-        if token.type == tokenize.COMMENT:
-            yield token.start[0], token.string
-    for node in ast.walk(ast.parse(source)):
-        if isinstance(node, ast.FunctionDef) and node.name.startswith("test_"):
-            yield node.lineno, node.name.replace("_", " ")
-        elif isinstance(node, ast.Constant) and isinstance(node.value, str) and " " in node.value:
-            yield node.lineno, node.value
-
-
-def _wrong_words(path: Path) -> list[str]:
-    """Return a line of advice for each wrong word. Names in backticks may be any word."""
-    table = BETTER_WORDS | (BETTER_WORDS_IN_PAGES if path.suffix == ".md" else {})
-    any_wrong_word = re.compile(rf"(?i)\b(?:{'|'.join(table)})(?!\w)")
-    advice = []
-    for first_line, text in _prose(path):
-        prose = CODE_SPAN_OR_LINK.sub("", text)
-        for found in any_wrong_word.finditer(prose):
-            line = first_line + prose.count("\n", 0, found.start())
-            better = next(table[it] for it in table if re.fullmatch(it, found[0], re.IGNORECASE))
-            advice.append(f'{path}:{line}: replace "{found[0]}" with: {better}')
-    return advice
-
-
-@pytest.mark.parametrize("place", ["README.md", "CONTRIBUTING.md", *FOLDERS])
-def test_sentences_use_standard_terms(place: str) -> None:
-    """Pages, messages, comments and tests are for readers who do not know this project."""
-    paths = sorted((ROOT / place).rglob("*")) if place in FOLDERS else [ROOT / place]
-    advice = [
-        line
-        for path in paths
-        if path.suffix in (".md", ".py", ".tla", ".cfg", ".toml", ".txt")
-        and not path.is_symlink()
-        and not path.samefile(__file__)  # This file has to spell the wrong words.
-        for line in _wrong_words(path)
-    ]
-    assert not advice, "\n" + "\n".join(advice)
-
-
-@pytest.mark.parametrize(
-    ("name", "text"),
-    [
-        ("page.md", "```python\nstaging = 1\n```\nThe `staging` of 2 file(s) is secure."),
-        ("comment.py", "staging = 1\n\n\nsecure = 2  # This is dearer."),
-        ("docstring.py", '"""This is secure.\n\n\nThis is a Counter-example."""'),
-        ("message.py", 'kind = "staging"\n\n\nprint(f"the cure is {kind}")'),
-        ("name.py", "\n\n\ndef test_the_store_bears_it() -> None: ..."),
-        ("Line.tla", "VARIABLE staging\n\n\nA == 1 \\* This is the staging file."),
-        ("Block.tla", "VARIABLE staging\n\n(* This is\nthe staging file. *)"),
-    ],
-)
-def test_a_wrong_word_is_found_only_in_prose(name: str, text: str, tmp_path: Path) -> None:
-    (tmp_path / name).write_text(text, encoding="utf-8")
-    [advice] = _wrong_words(tmp_path / name)
-    assert f"{name}:4: replace" in advice

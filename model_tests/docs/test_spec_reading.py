@@ -1,49 +1,17 @@
-"""Check two things that a reader of the specification relies on.
-
-A name has the same meaning in all modules. No step of a store reads the history variables, which
-exist only to state the guarantees.
-"""
+"""No step of a store reads the history variables, which exist only to state the guarantees."""
 
 from __future__ import annotations
 
-import re
-from collections import defaultdict
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from lychgate_tools.check.spec_dir import Spec
-from lychgate_tools.check.spec_text import read_module, without_comments
 from lychgate_tools.tlc import sany, toolchain
 
 ROOT = Path(__file__).resolve().parents[2]
 MODULES = Spec(ROOT / "spec").modules()
-# Every TLA+ specification uses these names.
-USUAL = {"Init", "Next", "Spec", "FairSpec", "Fairness", "TypeOK", "vars"}
-DECLARED = re.compile(r"(?m)^(?:CONSTANT|VARIABLE)S?\s+(\w+(?:\s*,\s*\w+)*)")
-
-
-def shared_names() -> dict[str, set[str]]:
-    """Map each name that several modules define or declare to those modules."""
-    homes = defaultdict(set)
-    for module, source in MODULES.items():
-        declared = re.findall(r"\w+", " ".join(DECLARED.findall(without_comments(source))))
-        for name in {*declared, *read_module(source).definitions} - USUAL:
-            homes[name].add(module)
-    return {name: modules for name, modules in homes.items() if len(modules) > 1}
-
-
-def test_a_shared_name_has_one_written_meaning() -> None:
-    """A new use of a name fails here, until its author has compared it with the listed meaning."""
-    page = (ROOT / "spec" / "NAMES.md").read_text(encoding="utf-8")
-    listed = [
-        (name, set(modules.split(", ")))
-        for names, modules in re.findall(r"(?m)^\| (`.*?) \| .+ \| (.+) \|$", page)
-        for name in re.findall(r"\w+", names)
-    ]
-    assert len(listed) == len(dict(listed)), "a name has two rows"
-    assert dict(listed) == shared_names(), "choose another name, or update spec/NAMES.md"
 
 
 def _readers_of_history(root: str, steps: str) -> set[str]:

@@ -1,4 +1,4 @@
-"""Gives each system call of the engine the name of its TLA+ action. docs/steps.md explains them.
+"""Gives each system call of the engine the name of its TLA+ action.
 
 The name follows from the call and from the kind of file that it touches. Where one call on one file
 serves several actions, the function of the engine that makes it decides.
