@@ -1,8 +1,7 @@
 """Check that real threads take every step of spec/dead-letters/GroupCommit.tla (D14, D41).
 
 Each caller submits its own name to the real `GroupCommit`. The store is a list, and the calling
-thread stops before each write and each fsync. The simulator runs the same class with the real
-stores.
+thread stops before each write and each fsync.
 """
 
 from __future__ import annotations

@@ -55,10 +55,6 @@ def _inside(path: Path) -> str:
     return "/".join(path.relative_to(ROOT).parts[2:])
 
 
-def _packages() -> list[Path]:
-    return _sources(*ROOTS)
-
-
 @cache
 def _text(path: Path) -> str:
     return path.read_text(encoding="utf-8")

@@ -1,8 +1,8 @@
 """Hypothesis runs several backends on one directory, with injected errors, kills and restarts.
 
 The machine tracks what callers may rely on: ids that must be in the store, ids that must not, and
-ids whose state is unknown (D17, W3, F2). Here a process dies only between two calls. The simulator
-and test_disk_processes.py also kill it inside a call.
+ids whose state is unknown (D17, W3, F2). Here a process dies only between two calls. The
+tests of test_disk_processes.py also kill it inside a call.
 """
 
 from __future__ import annotations

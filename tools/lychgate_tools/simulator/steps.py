@@ -148,11 +148,6 @@ def step_of(call: SystemCall) -> Step:
     return Step(call.name, call, place)
 
 
-def module_of(step: Step) -> str:
-    """Return "Wal" for a step of the log, whose names also occur among the dead letters' steps."""
-    return "Wal" if step.place is not None and step.place[0] == "core/wal.py" else ""
-
-
 @cache
 def _namings(call: str, kind: str) -> list[Naming]:
     return [naming for naming in NAMINGS if (naming.call, naming.kind) == (call, kind)]
