@@ -1,8 +1,7 @@
-"""`./dev crash-results` and `./dev crash-scale` work, and the page has the rows of the script."""
+"""`./dev crash-results` works, and the page has the rows of the script."""
 
 from __future__ import annotations
 
-import json
 import re
 import shutil
 from dataclasses import replace
@@ -34,10 +33,3 @@ def test_a_row_is_repeated_and_compared(monkeypatch: pytest.MonkeyPatch) -> None
     for changed, code in ((row, 0), (replace(row, code=0), 1), (replace(row, needs="no-sed"), 2)):
         monkeypatch.setattr(results, "rows", [changed].copy)
         assert dev(["crash-results"]) == code
-
-
-@needs_strace
-def test_the_smallest_sizes_are_measured(capsys: pytest.CaptureFixture[str]) -> None:
-    assert dev(["crash-scale", "--steps", "1", "--json"]) == 0
-    verdicts = [it["verdict"] for it in json.loads(capsys.readouterr().out)]
-    assert verdicts == ["good", "good", "damage"]

@@ -23,9 +23,9 @@ from pathlib import Path
 
 import pytest
 
-from dev.bench.store import PREFIX, task_id, write_dead, write_wal
 from lychgate import Disk, StorageError
-from lychgate.disk.names import wal_name
+from lychgate.core.lines import seal
+from lychgate.disk.names import dead_data_name, wal_name
 from lychgate_conformance.adapters import disk_worker
 
 pytestmark = pytest.mark.slow
@@ -33,6 +33,7 @@ pytestmark = pytest.mark.slow
 PROCESSES = 50
 DEAD = 100_000
 WAITING = 1_000_000
+PREFIX = "deferred-"
 LOCK_FILE = "deferred-dead_tasks.lock"
 
 PRODUCER = """
@@ -50,7 +51,6 @@ WORK = """
 import json, sys
 from lychgate import Disk
 from lychgate_conformance.adapters import disk_worker
-from dev.bench.measure import peak_bytes
 kind, path = sys.argv[1:]
 if kind == "open":
     store = disk_worker.Disk(path)
@@ -62,10 +62,37 @@ else:
         found, offset = found + len(page), offset + len(page)
         if offset == 10_000:
             break
-print(json.dumps([found, peak_bytes()]))
+with open("/proc/self/status") as status:  # Unlike ru_maxrss, VmHWM is reset by an exec.
+    (peak_kb,) = [int(line.split()[1]) for line in status if line.startswith("VmHWM:")]
+print(json.dumps([found, peak_kb * 1024]))
 sys.stdout.flush()
 store.close()
 """
+
+
+def task_id(number: int) -> str:
+    return f"{1767225600000000 + number:020d}-{number:016x}"
+
+
+def write_dead(directory: Path, records: int) -> Path:
+    """Write a dead-letter file directly, because adding each record would be slow."""
+    path = directory / dead_data_name(PREFIX)
+    body = (
+        '{"task_id":"%s","task_class":"mail.send","attempts":21,"error_class":"ConnectionError",'
+        '"error_message":"connection refused by mail.example.org:25","failed_at":1767225700.125,'
+        '"enqueued_at":1767225600.25,"context":{"args":["ada@example.org",%d],"kwargs":{}}}'
+    )
+    with open(path, "wb") as file:
+        file.writelines(seal((body % (task_id(n), n)).encode()) for n in range(records))
+    Disk(directory).close()  # This leaves a clean flag, so the next worker copies nothing.
+    return path
+
+
+def write_wal(path: Path, records: int) -> None:
+    """Write a WAL with this many waiting tasks, as a dead worker would leave it."""
+    body = 'add:%s:0:{"task":"mail.send","args":["ada@example.org",%d],"kwargs":{}}'
+    with open(path, "wb") as file:
+        file.writelines(seal((body % (task_id(n), n)).encode()) for n in range(records))
 
 
 def written_bytes() -> int:

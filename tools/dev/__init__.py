@@ -7,9 +7,9 @@
     walk/        takes every edge of TLC's state graphs on the engine
     history/     decides whether the specification allows a recorded history of the queue
     litmus/      compares real file systems with the file-system models
-    crash/       runs `lychgate crash` on well-known programs, and measures its speed
+    crash/       runs `lychgate crash` on well-known programs
     bench/, soak/   measure the engine, and test a database under load
-    results/, site/, diagram   generate pages
+    results/, site/   generate pages
     contracts    lets CrossHair check the contracts of the functions without side effects
 
 These tools may import the three installed packages, which import nothing from here.

@@ -77,14 +77,14 @@ _ORDER = (
         "Understand",
         ("spec-tour", "file-system-spec", "testing", "decisions"),
     ),
-    ("Evidence", ("crash-results", "results", "litmus", "performance", "diagrams")),
+    ("Evidence", ("crash-results", "results", "litmus", "performance")),
 )
 """The navigation has these groups. A page that none of them names goes into the group More."""
 
 LEFT_OUT = {"requirements.md"}
 """These pages are for maintainers, and a test checks them."""
 
-_SEARCHED = {"results": 2, "litmus": 1, "diagrams": 1}
+_SEARCHED = {"results": 2, "litmus": 1}
 """The search knows only the first N sections of these long lists, or it would find little else."""
 
 

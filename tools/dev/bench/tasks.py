@@ -1,4 +1,4 @@
-"""Times tasks from enqueue to stored outcome, next to other queues (`./dev bench queue-peers`).
+"""Times tasks from enqueue to stored outcome, next to other queues.
 
 One caller enqueues tasks that do nothing, one at a time. Then one worker runs them all. Every
 enqueue is durable when it returns, and every commit is fsynced. The peers do different work:
@@ -18,16 +18,14 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from functools import partial
 from importlib import import_module
+from importlib.metadata import version
+from pathlib import Path
 
-from dev.bench.measure import Figure, Side, compare, timed, version_of
-from dev.bench.peers import INSTALL, PeerMissing
-from dev.bench.store import Plan, scratch
+from dev.bench.measure import Row, Side, compare, timed
 from lychgate import Disk, Limits, Queue, Registry, Sql
 from lychgate.sql.options import driver_of
 from lychgate.sql.schema import apply
 from lychgate_tools.sql_server import PostgresServer
-
-_ROUNDS = 3
 
 
 def _nothing() -> None:
@@ -39,7 +37,7 @@ async def _nothing_async() -> None:
 
 
 @contextmanager
-def own(place: str, concurrency: int, count: int) -> Iterator[Side]:
+def _lychgate(place: str, concurrency: int, count: int) -> Iterator[Side]:
     tasks = Registry()
     tasks.task(name="nothing")(_nothing)
     if "://" in place:
@@ -143,7 +141,7 @@ def _pgqueuer(url: str, concurrency: int, count: int, is_limited: bool = True) -
     yield lambda: asyncio.run(one_round())
 
 
-PEERS: dict[str, Callable[[str, int, int], AbstractContextManager[Side]]] = {
+_PEERS: dict[str, Callable[[str, int, int], AbstractContextManager[Side]]] = {
     "huey": _huey,
     "procrastinate": _procrastinate,
     "pgqueuer": _pgqueuer,
@@ -151,13 +149,12 @@ PEERS: dict[str, Callable[[str, int, int], AbstractContextManager[Side]]] = {
 }
 
 
-def peers(plan: Plan) -> list[Figure]:
-    """Compare each store with the peers that are installed. Raise PeerMissing if none is."""
-    found = []
-    with scratch(plan, "queues") as base, ExitStack() as stack:
+def rows(directory: Path, count: int) -> Iterator[Row]:
+    """Compare each store with its peers. Leave PostgreSQL out if its server is not installed."""
+    with ExitStack() as stack:
         server = None if PostgresServer.missing() else stack.enter_context(PostgresServer())
-        for threads in (1, 8):
-            place = f"{base}/{threads}"
+        for concurrency in (1, 8):
+            place = f"{directory}/{concurrency}"
             pairs = [
                 ("disk", place, "huey", f"{place}-huey.db"),
                 ("SQLite", f"sqlite:///{place}.db", "huey", f"{place}-huey.db"),
@@ -166,15 +163,12 @@ def peers(plan: Plan) -> list[Figure]:
                 for peer in ("procrastinate", "pgqueuer", "pgqueuer without a limit"):
                     pairs.append(("PostgreSQL", server.new_schema(), peer, server.new_schema()))
             for store, our_place, peer, their_place in pairs:
-                if (version := version_of(peer.split()[0])) is None:
-                    continue
-                what = f"{plan.count:,} tasks on {store}, concurrency {threads}"
-                plan.note(f"{what}, next to {peer}")
+                package = peer.split()[0]
+                label = peer.replace(package, f"{package} {version(package)}")
                 with (
-                    own(our_place, threads, plan.count) as ours,
-                    PEERS[peer](their_place, threads, plan.count) as theirs,
+                    _lychgate(our_place, concurrency, count) as ours,
+                    _PEERS[peer](their_place, concurrency, count) as theirs,
                 ):
-                    found.append(compare(ours, theirs, _ROUNDS).row(what, f"{peer} ({version})"))
-    if not found:
-        raise PeerMissing(f"huey, procrastinate and pgqueuer are missing; {INSTALL}")
-    return found
+                    yield Row(
+                        f"tasks on {store}", concurrency, label, *compare(ours, theirs, count)
+                    )
