@@ -29,6 +29,16 @@ if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--shuffle", metavar="SEED", help="run modules and tests in random order")
+    parser.addoption("--skips", metavar="FILE", help="append the reason of each skip to this file")
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
+    """Hand the reasons of the skips to `./test`, which starts pytest twice and counts them all."""
+    if path := terminalreporter.config.getoption("--skips"):
+        with open(path, "a", encoding="utf-8") as file:
+            for report in terminalreporter.stats.get("skipped", []):
+                _, _, reason = report.longrepr
+                print(*reason.removeprefix("Skipped: ").split(), file=file)
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:

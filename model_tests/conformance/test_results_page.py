@@ -108,6 +108,7 @@ def test_one_store_can_be_measured_alone() -> None:
     assert "- litequeue LiteQueue: Later." in text and "| 0.10 |" in text
 
 
+@pytest.mark.slow
 def test_an_interrupted_run_writes_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     pytest.importorskip("litequeue")
     monkeypatch.setattr(CaseRunner, "run_case", Mock(side_effect=KeyboardInterrupt))

@@ -18,9 +18,7 @@ SHORT = (
 def test_mapping_keeps_the_contract(store: type[Listed]) -> None:
     """Every store and setting passes a small part of levels 0 and 1 (D2, D12, D16, D26, W2)."""
     if store.peer.version is None:
-        pytest.skip(
-            f"{store.peer.distribution} is not installed: .venv/bin/pip install -e .[peers]"
-        )
+        pytest.skip(f"{store.peer.distribution} is not installed; ./test --all installs it")
     report = run(load_target(spec(store), in_process=True), Options(case_ids=SHORT))
     quiet = (Verdict.PASS, Verdict.NOT_SUPPORTED)
     trouble = [f"{it.case.id}: {it.message}" for it in report.results if it.verdict not in quiet]

@@ -111,7 +111,7 @@ def store(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[tuple[str,
 def test_every_order_has_its_mail(store: tuple[str, Disk | Sql], tmp_path: Path) -> None:
     """No order is lost through restarts, kills and a rolling release (U10, U12, W15)."""
     if importlib.util.find_spec("gunicorn") is None:
-        pytest.skip("gunicorn is not installed: .venv/bin/pip install -e .[recipes]")
+        pytest.skip("gunicorn is not installed; ./test --all installs it")
     fleet = Fleet(tmp_path, store[0])
     try:
         order_in_time(fleet.port, "0.first")

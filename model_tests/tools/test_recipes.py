@@ -31,6 +31,7 @@ def shop(tmp_path: Path) -> Iterator[Shop]:
     it.kill()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("module", "needs", "store"),
     [
@@ -50,7 +51,7 @@ def test_a_web_server_and_a_worker(shop: Shop, module: str, needs: str, store: s
     """
     for package in needs.split():
         if importlib.util.find_spec(package) is None:
-            pytest.skip(f"{package} is not installed: .venv/bin/pip install -e .[recipes]")
+            pytest.skip(f"{package} is not installed; ./test --all installs it")
     if store == "disk":
         shop.write((STORE, '"disk", path="queue-storage"'))
     port = serve(shop, *module.split())

@@ -6,13 +6,16 @@ Shell scripts stand in for Python, so that the tests install nothing and need no
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import subprocess
+import sys
 from importlib.metadata import distributions
 from pathlib import Path
 
 import pytest
 
+from dev.cli import DEV
 from engine import delivery_damage
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -29,6 +32,8 @@ TOOLS = (
     "env",
     "chmod",
     "ls",
+    "sort",
+    "uniq",
 )
 
 
@@ -41,7 +46,7 @@ def place(tmp_path: Path) -> Path:
     (checkout / "pyproject.toml").write_text("[project]\n")
     (checkout / ".ci" / "versions.txt").write_text("pytest==9.2.0\n")
     (checkout / "go").write_text(
-        'EXTRA=${EXTRA:-run}\nsource "$(dirname "$0")/.ci/setup"\n"$PY" --work\n'
+        'source "$(dirname "$0")/.ci/setup"\nsetup machines ${MORE:-}\n"$PY" --work\n'
     )
     (tmp_path / "bin").mkdir()
     for name in TOOLS:
@@ -89,23 +94,21 @@ def _fake(old: int = 0, bare: int = 0, broken: int = 0, offline: int = 0) -> str
 
 
 def _installs(place: Path, **variables: str) -> list[str]:
-    """Run the set-up, and return what it asked pip to install."""
-    calls = place.parent / "calls"
-    calls.write_text("")
+    """Run the set-up, and return the groups that it has installed."""
     done = _go(place, **variables)
     assert (done.returncode, done.stdout) == (0, "working\n"), done.stderr
-    return [line.split()[-1] for line in calls.read_text().splitlines() if "pip install" in line]
+    return done.stderr.partition("installing the packages for:")[2].split()
 
 
-def test_each_extra_is_installed_once_and_again_after_a_change(place: Path) -> None:
+def test_each_group_is_installed_once_and_again_after_a_change(place: Path) -> None:
     _python(place, "python3", _fake())
-    assert _installs(place) == [".[run]"]
+    assert _installs(place) == ["lychgate", "machines"]
     assert _installs(place) == []
-    assert _installs(place, EXTRA="dev") == [".[dev]"]
+    assert _installs(place, MORE="site") == ["site"]
     assert _installs(place) == []
     (place / ".venv" / "lib").write_text("the installed packages")
     (place / "pyproject.toml").write_text("[project]\nname = 'x'\n")
-    assert _installs(place) == [".[run]"]
+    assert _installs(place) == ["lychgate", "machines"]
     assert (place / ".venv" / "lib").exists()
 
 
@@ -115,7 +118,7 @@ def test_a_moved_environment_is_made_again_and_keeps_foreign_files(place: Path) 
     (place / ".venv" / "lib").write_text("the installed packages")
     (place / ".venv" / "notes.txt").write_text("mine")
     moved = place.rename(place.with_name("moved"))
-    assert _installs(moved) == [".[run]"]
+    assert _installs(moved) == ["lychgate", "machines"]
     assert not (moved / ".venv" / "lib").exists()
     assert (moved / ".venv" / "notes.txt").read_text() == "mine"
 
@@ -154,7 +157,7 @@ def test_what_the_set_up_did_not_create_stays_as_it_is(
 def test_an_empty_directory_can_be_named(place: Path) -> None:
     _python(place, "python3", _fake())
     (place / "empty").mkdir()
-    assert _installs(place, LYCHGATE_VENV=str(place / "empty")) == [".[run]"]
+    assert _installs(place, LYCHGATE_VENV=str(place / "empty")) == ["lychgate", "machines"]
 
 
 @pytest.mark.parametrize(
@@ -175,7 +178,7 @@ def test_obstacles_are_one_line(place: Path, body: str, says: str) -> None:
     assert len(lines) == 1
     assert says in lines[0]
     assert done.stdout == ""
-    assert not (place / ".venv" / "stamp-run").exists()
+    assert not (place / ".venv" / "stamp-machines").exists()
 
 
 def test_every_package_that_is_installed_is_pinned() -> None:
@@ -216,7 +219,7 @@ def _test(place: Path, words: list[str], **variables: str) -> tuple[int, list[st
     env = {"PATH": str(place.parent / "bin"), "HOME": str(place.parent), **variables}
     done = subprocess.run(["bash", str(place / "test"), *words], env=env, capture_output=True)
     calls = (place.parent / "calls").read_text().splitlines()
-    return done.returncode, [it.removeprefix("-m pytest ") for it in calls if "-m pytest" in it]
+    return done.returncode, [re.sub(r".*skips-\d+ ", "", it) for it in calls if "-m pytest" in it]
 
 
 @pytest.mark.parametrize(
@@ -250,17 +253,46 @@ def test_helpers_show_the_values_of_a_failed_assertion() -> None:
     assert type(delivery_damage.__loader__).__name__ == "AssertionRewritingHook"
 
 
-@pytest.mark.parametrize("name", ["run", "test"])
-def test_scripts_have_help_without_any_setup(tmp_path: Path, name: str) -> None:
-    """`./run --help` works from anywhere, before anything is installed."""
+@pytest.mark.parametrize("script", ["run", "test", "dev", *(f"dev {it}" for it in DEV.commands)])
+def test_help_needs_no_package_and_installs_none(tmp_path: Path, script: str) -> None:
+    """The option -S hides the installed packages from Python."""
+    python = tmp_path / "python"
+    python.write_text(f'#!/bin/sh\nexec "{sys.executable}" -S "$@"\n')
+    python.chmod(0o755)
+    name, *words = script.split()
     done = subprocess.run(
-        [str(ROOT / name), "--help"],
+        [str(ROOT / name), *words, "--help"],
         capture_output=True,
         text=True,
         cwd=tmp_path,
-        env={**os.environ, "LYCHGATE_VENV": str(tmp_path / "venv")},
+        env={**os.environ, "LYCHGATE_VENV": str(tmp_path / "venv"), "PYTHON": str(python)},
         check=False,
     )
-    assert done.returncode == 0
-    assert done.stdout.startswith(f"usage: ./{name}")
+    assert done.returncode == 0, done.stderr
+    assert done.stdout.startswith(f"usage: ./{script}")
     assert not (tmp_path / "venv").exists()
+
+
+@pytest.mark.parametrize("is_ci", [False, True])
+def test_the_run_ends_with_one_line_for_each_reason_of_a_skip(place: Path, is_ci: bool) -> None:
+    shutil.copy(ROOT / "test", place)
+    shutil.copy(ROOT / "model_tests" / "conftest.py", place)
+    (place / "test_it.py").write_text(
+        "import pytest\n"
+        "def test_one(): pytest.skip('no strace')\n"
+        "def test_two(): pytest.skip('no Ruby')\n"
+        "@pytest.mark.timed\n"
+        "def test_three(): pytest.skip('no strace')\n"
+    )
+    real_pytest = f'[ "$2" != pytest ] || exec "{sys.executable}" "$@" -n 0'
+    _python(place, "python3", real_pytest + _fake())
+    env = {"PATH": str(place.parent / "bin"), "HOME": str(place.parent)}
+    done = subprocess.run(
+        ["bash", str(place / "test"), "test_it.py"],
+        env=env | {"LYCHGATE_CI": "1" if is_ci else ""},
+        capture_output=True,
+        text=True,
+    )
+    counts = done.stdout.partition("by reason\n")[2].splitlines()
+    assert [line.strip() for line in counts[:2]] == ["1 no Ruby", "2 no strace"], done.stdout
+    assert done.returncode == (1 if is_ci else 0)

@@ -1,7 +1,7 @@
 """`./dev site DIR` builds a site from README.md and docs/ in a directory.
 
 The site consists of plain files, so it opens from the disk without a network or a server. The
-package markdown-it-py, which is the extra `site`, parses the Markdown.
+package markdown-it-py parses the Markdown.
 
 The exit code is 0 if every link of the site works, 1 if some do not, 2 if that package or the
 checkout is missing, 3 if the directory cannot be written, and 4 for a wrong command line.
@@ -43,7 +43,7 @@ def run(args: argparse.Namespace) -> int:
     except ImportError as error:
         raise UserError(
             f"the site needs a Markdown parser ({error}). "
-            "Install it with: .venv/bin/pip install -e .[site]",
+            "Start this command as `./dev site`, which installs it",
             ExitCode.INCONCLUSIVE,
         ) from error
     target: Path = args.directory
