@@ -95,7 +95,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     if importlib.util.find_spec("crosshair") is None:
         raise UserError(
-            "CrossHair is not installed. Start this command as `./dev contracts`, which installs it",
+            "CrossHair is not installed. Use `./dev contracts`, which installs it",
             ExitCode.INCONCLUSIVE,
         )
     known = {target.name: target for target in find()}
