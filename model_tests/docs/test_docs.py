@@ -33,7 +33,6 @@ FENCE = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 NOT_RUN = re.compile(r"<!-- not run by the tests: [^>]{5,} -->\s*\Z")
 NOT_RUN_LINE = re.compile(r"# not run by the tests: .{5,}")
 EXIT = re.compile(r"# exit (\d)$")
-DOCTOR_CODES = {0, 1, 2}  # The exit code of `doctor` depends on the machine's file system.
 
 
 @dataclass(frozen=True)
@@ -108,10 +107,9 @@ def _run_command(block: Block, command: str, expected: list[str], directory: Pat
     assert words[0] in PROGRAMS, f"{where}: not a command that a test may run"
     done = _run(executable(words), directory)
     said = EXIT.search(command)  # A comment such as "# exit 1" says that the command fails.
-    codes = {int(said[1])} if said else DOCTOR_CODES if words[1] == "doctor" else {0}
-    assert done.returncode in codes, f"{where}\n{done.stdout}"
+    assert done.returncode == (int(said[1]) if said else 0), f"{where}\n{done.stdout}"
     left = done.stdout.splitlines()
-    for line in expected if said or done.returncode == 0 else []:
+    for line in expected:
         pattern = _pattern(line)
         while left and not pattern.fullmatch(left[0].rstrip()):
             left.pop(0)

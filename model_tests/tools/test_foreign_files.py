@@ -98,7 +98,6 @@ def test_a_foreign_store_is_rejected_and_unchanged(files: Files) -> None:
             assert main([*command, str(path)]) == 4
         # `depth` reads only the logs.
         assert files.keys() <= {DEAD, LOCK} or main(["depth", str(path)]) == 4
-        assert main(["doctor", str(path)]) == 1
         for name, data in files.items():
             assert not data or main(["inspect", str(path / name)]) == 1
         assert contents(path) == files and path.stat().st_mtime_ns == modified_at
@@ -157,14 +156,6 @@ def test_depth_reports_a_log_that_it_cannot_read(
     assert LOG in caplog.text
 
 
-def test_the_doctor_names_a_log_that_is_not_understood(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
-    (tmp_path / LOG).write_bytes(b"junk\n")
-    main(["doctor", str(tmp_path)])
-    assert f"does not understand '{tmp_path / LOG}'" in capsys.readouterr().out
-
-
 @examples
 @given(RAGE_DEAD_TASKS)
 def test_foreign_dead_tasks_under_a_running_worker_are_reported_and_kept(data: bytes) -> None:
@@ -206,7 +197,7 @@ def test_a_deleted_dead_letter_file_is_reported_once(
         assert f"somebody has deleted '{tmp_path / DEAD}'" in warning.getMessage()
 
 
-@pytest.mark.parametrize("command", [["dead", "list"], ["dead", "verify"], ["doctor"]])
+@pytest.mark.parametrize("command", [["dead", "list"], ["dead", "verify"]])
 def test_the_commands_report_a_deleted_dead_letter_file(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], command: list[str]
 ) -> None:

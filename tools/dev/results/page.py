@@ -19,13 +19,13 @@ from pathlib import Path
 from textwrap import indent
 from typing import Any
 
+from dev.mounts import mount_of
 from dev.results.mutants import HEADERS, Score, control_rows
 from dev.results.stores import CASES, ON_SERVERS, SEED, ListedStore, Observation, store_named
 from examples.third_party import Peer, all_stores, spec
 from lychgate_conformance.harness.case import LEVELS, suite_digest
 from lychgate_conformance.mutants import every_mutant
 from lychgate_conformance.verdict import effect_of
-from lychgate_tools.operate.doctor.mounts import mount_of
 
 Data = dict[str, Any]
 """The data have the parts "stores" and "mutants", as plain values."""

@@ -1,1 +1,0 @@
-"""`lychgate doctor` checks whether the guarantees of the disk backend hold in a directory."""
