@@ -395,8 +395,7 @@ class Node:
         return name in self._tasks
 
     def can_revive(self, label: str) -> bool:
-        work = self.world.works[label]
-        return work.value == "sound" and self.knows(work.name)
+        return self.world.works[label].value == "sound"
 
     def spawn(self, call: Callable[..., Coroutine[Any, Any, object]], *arguments: object) -> None:
         """Let the application begin a call of the queue, unless a trap has killed the process."""

@@ -123,7 +123,7 @@ def test_an_unloadable_task_is_dead_lettered_unchanged(app: App) -> None:
 
     See requirement U6.
     """
-    values = [JOB, 7, None, ["a"], {"task": 3}, JOB | {"attempts": -1}]
+    values = [7, None, ["a"], {"task": 3}, JOB | {"attempts": -1}]
     backend = app.backend()
     stored = {backend.add_task(value): value for value in values}
     getattr(backend, "close", lambda: None)()

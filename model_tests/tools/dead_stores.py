@@ -2,15 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 from lychgate import Disk, Sql
 from lychgate_tools.cli import main
-from lychgate_tools.operate.dead.database import SqlDeadLetters
-from lychgate_tools.operate.dead.disk import DiskDeadLetters
-from lychgate_tools.operate.dead.records import DeadLetters
 
 KINDS = ("disk", "sqlite")
 
@@ -28,18 +23,6 @@ def make(kind: str, directory: Path, name: str = "s") -> str:
 def backend(target: str) -> Disk | Sql:
     """Open the store as a worker does."""
     return Sql(target) if "://" in target else Disk(target, fsync_frequency=0)
-
-
-@contextmanager
-def opened(target: str) -> Iterator[DeadLetters]:
-    """Open the store as `lychgate dead` does."""
-    store: DeadLetters = (
-        SqlDeadLetters(target) if "://" in target else DiskDeadLetters(target, "deferred-")
-    )
-    try:
-        yield store
-    finally:
-        store.close()
 
 
 def job(name: str = "shop.send", *args: object) -> dict[str, object]:

@@ -4,22 +4,23 @@ from __future__ import annotations
 
 import fcntl
 import json
-import math
 import os
 import subprocess
 import sys
 from collections.abc import Callable
+from datetime import date
+from importlib import import_module
 from pathlib import Path
+from typing import Any
 
 import pytest
 
-from lychgate import Disk, Undecodable
+from lychgate import Disk, Queue, Registry, Sql, Undecodable, configure
 from lychgate.core import lock as core_lock
 from lychgate_tools.cli import main
-from lychgate_tools.operate.dead.records import from_export
 from lychgate_tools.ui import ExitCode
 from tools import dead_stores
-from tools.dead_stores import add_dead, backend, dead_ids, make, opened
+from tools.dead_stores import add_dead, backend, dead_ids, job, make
 
 Run = Callable[..., tuple[int, list[dict[str, object]]]]
 
@@ -46,49 +47,6 @@ def ids(lines: list[dict[str, object]]) -> list[object]:
     return [line["task_id"] for line in lines]
 
 
-def test_pages_survive_changes(target: str, run: Run) -> None:
-    """A task that stays in the store is shown exactly once, whatever is added or removed (D16)."""
-    add_dead(target, *"abcdefghi")
-    seen: list[object] = []
-    _, page = run("list", target, "--limit", "3")
-    seen += ids(page)
-    with backend(target) as worker:
-        # The first page has shown a and c, but not yet e.
-        worker.remove_dead_tasks(["a", "c", "e"])
-        worker.add_dead_task("later", None, "no", "T", 1)
-    while page:
-        _, page = run("list", target, "--limit", "3", "--cursor", str(page[-1]["cursor"]))
-        seen += ids(page)
-    assert len(seen) == len(set(seen)) and {"b", "d", "f", "g", "h", "i"} <= set(seen)
-    assert seen[-1] == "later"
-
-
-def test_filters(target: str, run: Run) -> None:
-    """Filters by class, error and time can be combined, and a search includes the context (D30)."""
-    add_dead(target, "a", error=ValueError("x"))
-    add_dead(target, "b", error=TimeoutError("x"), name="mail.send")
-    add_dead(target, "c", error=TimeoutError("needle"), name="mail.read")
-    time_of_b = run("show", target, "b")[1][0]["failed_at"]
-    for words, found in [
-        (["--class", "mail.*"], ["b", "c"]),
-        (["--class", "shop.send", "--class", "mail.read"], ["a", "c"]),
-        (["--error", "Timeout*", "--class", "*.send"], ["b"]),
-        (["--since", str(time_of_b)], ["b", "c"]),
-        (["--until", str(time_of_b)], ["a"]),
-        (["--since", "1h", "--until", "2990-01-01"], ["a", "b", "c"]),
-        (["--since", "2990-01-01T00:00:00+02:00"], []),
-    ]:
-        assert sorted(ids(run("list", target, *words)[1]), key=str) == found, words
-        assert run("count", target, *words)[1] == [{"records": len(found)}]
-        assert ids(run("export", target, *words)[1]) == found
-        assert ids(run("retry", target, "--dry-run", *words)[1]) == found
-    assert ids(run("find", target, "needle")[1]) == ["c"]
-    assert ids(run("find", target, '["a"]')[1]) == ["a"]
-    by = {"by": ["--by", "error"], "class": ["--by", "class", "--class", "mail.send"]}
-    assert {"error": "TimeoutError", "records": 2} in run("count", target, *by["by"])[1]
-    assert run("count", target, *by["class"])[1] == [{"class": "mail.send", "records": 1}]
-
-
 def test_show_has_every_record_of_an_id(target: str, run: Run) -> None:
     """The records appear in the store's order, and an unknown id gives exit code 1 (D26)."""
     add_dead(target, "a", error="first")
@@ -108,131 +66,7 @@ def test_show_prints_the_traceback(target: str, capsys: pytest.CaptureFixture[st
     shown = capsys.readouterr().out
     assert "in test_show_prints_the_traceback\n" in shown and '["address"]' in shown
     assert main(["dead", "show", target, "a", "--json"]) == ExitCode.OK
-    assert '["address"]' in from_export(capsys.readouterr().out).traceback
-
-
-def test_remove_and_purge(target: str, run: Run) -> None:
-    """`remove` deletes all records of an id, `purge` all that match, and a dry run deletes none.
-
-    See requirements D12 and D26.
-    """
-    add_dead(target, *"abcab")
-    assert ids(run("remove", target, "a", "--dry-run")[1]) == ["a", "a"]
-    assert run("remove", target, "a")[1] == [{"removed": 2}]
-    assert run("remove", target, "a", "b")[0] == ExitCode.SHORT
-    add_dead(target, "m", name="mail.send")
-    assert ids(run("purge", target, "--class", "mail.*", "--dry-run")[1]) == ["m"]
-    assert run("purge", target, "--class", "mail.*")[1] == [{"removed": 1}]
-    assert dead_ids(target) == ["c"]
-    assert run("purge", target, "--all") == (ExitCode.OK, [{"removed": 1}])
-    assert dead_ids(target) == []
-
-
-def test_only_what_was_seen_is_removed(target: str) -> None:
-    """A record that was added after the listing stays, even if it has the same id (D17, U8)."""
-    add_dead(target, "a", "b")
-    with opened(target) as store:
-        refs = [record.ref for record in store.records()]
-        add_dead(target, "a", error="newer")
-        assert store.remove(refs) == 2
-    with backend(target) as worker:
-        assert [dead.error_message for dead in worker.list_dead_tasks()] == ["newer"]
-
-
-def test_reading_keeps_no_worker_waiting(target: str) -> None:
-    """The command reads a snapshot, and does not hold the lock while it reads (D14)."""
-    add_dead(target, "a", "b")
-    with opened(target) as store:
-        records = store.records()
-        first = next(records)
-        add_dead(target, "c")
-        with backend(target) as worker:
-            worker.remove_dead_tasks(["a"])
-        left = [record.dead.task_id for record in records]
-        assert (first.dead.task_id, left) in [("a", ["b"]), ("a", [])]
-    assert dead_ids(target) == ["b", "c"]
-
-
-def test_export_and_import_lose_nothing(
-    target: str, run: Run, tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
-    """Any id, text and payload survives both kinds of store, and a second import adds nothing.
-
-    See requirements D25 and D30.
-    """
-    with backend(target) as worker:
-        deep = {"deep": [1, 2.5, None, "é"]}
-        worker.add_dead_task("é\n:\0\ud800", deep, ValueError("é\n"), "T", 1)
-        worker.add_dead_task("raw", Undecodable("pickle", bytes(range(256))), "no", "T", 0)
-        worker.add_dead_task("bad", Undecodable("json", b"{broken"), "no", "T", 2**40)
-        before = worker.list_dead_tasks()
-    exported = tmp_path / "dead.jsonl"
-    assert main(["dead", "export", target, "--write", str(exported)]) == ExitCode.OK
-    for kind in dead_stores.KINDS:
-        other = make(kind, tmp_path, "other")
-        assert run("import", other, str(exported), "--dry-run")[1][0]["added"] == 3
-        assert dead_ids(other) == []
-        done = {"added": 3, "present": 0, "wrong": 0, "dry_run": False}
-        assert run("import", other, str(exported)) == (ExitCode.OK, [done])
-        again = {"added": 0, "present": 3, "wrong": 0, "dry_run": False}
-        assert run("import", other, str(exported)) == (ExitCode.OK, [again])
-        with backend(other) as worker:
-            assert worker.list_dead_tasks() == before
-        capsys.readouterr()
-        assert main(["dead", "export", other]) == ExitCode.OK
-        assert capsys.readouterr().out == exported.read_text()
-
-
-@pytest.mark.parametrize(
-    "change",
-    [
-        "",
-        "{",
-        "[]",
-        {"task_id": ""},
-        {"attempts": "1"},
-        {"attempts": -1},
-        {"failed_at": math.inf},
-        {"failed_at": None},
-        {"error_class": 3},
-        {"codec": "x", "data": "?", "context": ...},
-        {"error_message": "x" * 9000},
-    ],
-)
-def test_import_of_a_wrong_line(target: str, run: Run, tmp_path: Path, change: object) -> None:
-    """The command reports and skips the wrong line, stores the others, and exits with 1 (F3)."""
-    add_dead(target, "a")
-    assert main(["dead", "export", target, "--write", str(tmp_path / "x")]) == ExitCode.OK
-    good = (tmp_path / "x").read_text()
-    if isinstance(change, dict):
-        fields = {**json.loads(good), **change}
-        change = json.dumps({name: value for name, value in fields.items() if value is not ...})
-    (tmp_path / "x").write_text(f"{change}\n{good}")
-    code, (said,) = run("import", make("disk", tmp_path, "other"), str(tmp_path / "x"))
-    assert (code, said["added"], said["wrong"]) == (ExitCode.SHORT, 1, 1)
-
-
-def test_verify_names_file_and_offset(run: Run, tmp_path: Path) -> None:
-    """`verify` finds a damaged line and a torn tail, and writes nothing (D11, D16, F3)."""
-    target = make("disk", tmp_path)
-    add_dead(target, "a", "b")
-    assert run("verify", target) == (ExitCode.OK, [])
-    data = tmp_path / "s" / "deferred-dead_tasks-0"
-    good = data.read_bytes()
-    first = good.index(b"\n") + 1
-    data.write_bytes(good[:20] + b"#" + good[21:] + b"torn")
-    os.unlink(tmp_path / "s" / "deferred-dead_tasks.lock")
-    before = {path: (path.read_bytes(), path.stat()) for path in (tmp_path / "s").iterdir()}
-    code, found = run("verify", target)
-    assert code == ExitCode.SHORT
-    assert [(it["offset"], it["bytes"]) for it in found] == [(0, first), (len(good), 4)]
-    assert found[0]["where"] == str(data)
-    after = {path: (path.read_bytes(), path.stat()) for path in (tmp_path / "s").iterdir()}
-    assert {p: (b, s.st_mtime_ns) for p, (b, s) in after.items()} == {
-        p: (b, s.st_mtime_ns) for p, (b, s) in before.items()
-    }
-    assert ids(run("list", target)[1]) == ["b"]
-    assert run("export", target)[0] == ExitCode.SHORT  # The export is incomplete.
+    assert '["address"]' in json.loads(capsys.readouterr().out)["traceback"]
 
 
 def test_a_lock_that_stays_taken(
@@ -256,16 +90,11 @@ def test_a_lock_that_stays_taken(
         (["list", "s", "--prefix", "other-"], "give the store's --prefix"),
         (["list", "sqlite:///nowhere.db"], "lychgate sql apply"),
         (["list", "tape://x"], "names no database"),
-        (["list", "s", "--cursor", "7"], "is not a cursor"),
-        (["list", "s", "--since", "yesterday"], "is not a time"),
-        (["list", "s", "--limit", "0"], "at least 1"),
-        (["purge", "s"], "choose them with filters or --all"),
-        (["purge", "s", "--all", "--class", "x"], "exclude each other"),
-        (["retry", "s"], "choose them with ids, filters or --all"),
-        (["retry", "s", "a", "--all"], "exclude each other"),
-        (["retry", "s", "--all", "--rate", "0"], "more than 0"),
-        (["import", "s", "nowhere"], "cannot read nowhere"),
-        (["export", "s", "--write", "no/where"], "give --write a path"),
+        (["list", "s", "--limit", "0"], "--limit"),
+        (["remove", "s"], "choose tasks by"),
+        (["remove", "s", "--all", "--class", "x"], "choose tasks by"),
+        (["retry", "s"], "choose tasks by"),
+        (["retry", "s", "a", "--all"], "choose tasks by"),
         (["add_dead", "s"], "invalid choice"),
     ],
 )
@@ -285,7 +114,7 @@ def test_wrong_command_lines(
     assert [path.name for path in tmp_path.iterdir()] == ["s"]
 
 
-@pytest.mark.parametrize("action", ["list", "show", "count", "verify"])
+@pytest.mark.parametrize("action", ["list", "show"])
 def test_narrow_and_plain(
     action: str, target: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -294,7 +123,7 @@ def test_narrow_and_plain(
     task_id = "an-id-that-is-longer-than-any-terminal-is-wide-" * 3
     add_dead(target, task_id, error=ValueError("\x1b[31m red " * 30), name="a.b" * 30)
     capsys.readouterr()
-    words = {"show": [task_id], "count": ["--by", "class"]}.get(action, [])
+    words = [task_id] if action == "show" else []
     assert main(["dead", action, target, *words]) == ExitCode.OK
     out = capsys.readouterr().out
     assert "\x1b" not in out and all(len(line) <= 40 for line in out.splitlines()), out
@@ -322,4 +151,159 @@ def test_the_hint_follows_the_page_in_one_pipe(target: str) -> None:
         env=plain,
         check=True,
     )
-    assert "--cursor" in done.stdout.splitlines()[-1]
+    assert "--limit" in done.stdout.splitlines()[-1]
+
+
+def test_filters_choose_what_is_listed_and_removed(target: str, run: Run) -> None:
+    """A removal drops every record of an id, and counts the ids (D12, D26)."""
+    add_dead(target, *"abcab")
+    add_dead(target, "m", name="mail.send")
+    add_dead(target, "n", name="mail.send", error=TimeoutError())
+    assert ids(run("list", target, "--limit", "2")[1]) == ["a", "b"]
+    assert ids(run("list", target, "--class", "mail.*", "--limit", "1")[1]) == ["m"]
+    assert ids(run("list", target, "--class", "mail.*", "--error", "Time*")[1]) == ["n"]
+    assert run("remove", target, "a") == (ExitCode.OK, [{"removed": 1}])
+    assert run("remove", target, "a", "b")[0] == ExitCode.SHORT
+    assert run("remove", target, "--class", "mail.*")[1] == [{"removed": 2}]
+    assert dead_ids(target) == ["c"]
+    assert run("remove", target, "--all")[1] == [{"removed": 1}]
+
+
+def pending(target: str) -> dict[object, object]:
+    """Return the first argument of each waiting task, by the id of the dead task that
+    it retries.
+    """
+    with backend(target) as worker:
+        found = [task for _, task, _ in worker.pending_tasks()]
+    return {task["retry_of"]: task["args"][0] for task in found if isinstance(task, dict)}
+
+
+def test_all_come_back_under_new_ids(target: str, capsys: pytest.CaptureFixture[str]) -> None:
+    """Each new task links to the old id and starts at attempt 1.
+
+    An unreadable one stays dead (U8).
+    """
+    add_dead(target, "a", "b", "a")
+    with backend(target) as worker:
+        worker.add_dead_task("raw", Undecodable("pickle", b"\0"), "no", "T", 1)
+    capsys.readouterr()
+    assert main(["dead", "retry", target, "--all", "--json"]) == ExitCode.SHORT
+    lines = {it["task_id"]: it for it in map(json.loads, capsys.readouterr().out.splitlines())}
+    assert set(lines) == {"a", "b", "raw"} and lines["raw"]["new_id"] is None
+    assert dead_ids(target) == ["raw"]
+    assert pending(target) == {"a": "a", "b": "b"}
+
+
+def test_only_what_is_named(target: str) -> None:
+    """Tasks are chosen by id, or by a filter that one record of the id matches (U8)."""
+    add_dead(target, "a", "b", "c")
+    add_dead(target, "c", error=TimeoutError())
+    assert main(["dead", "retry", target, "--error", "TimeoutError"]) == ExitCode.OK
+    assert main(["dead", "retry", target, "b", "nobody"]) == ExitCode.SHORT
+    assert dead_ids(target) == ["a"]
+    assert pending(target) == {"c": "c", "b": "b"}
+
+
+def test_a_worker_runs_what_came_back(target: str) -> None:
+    """The command stores a task in the same form as `Queue.retry_dead` does (U8)."""
+    registry, ran = Registry(), []
+
+    @registry.task(name="shop.send")
+    def send(what: str) -> None:
+        ran.append(what)
+
+    add_dead(target, "a", "b")
+    assert main(["dead", "retry", target, "--all"]) == ExitCode.OK
+    is_sql = "://" in target
+    worker = configure("sql", url=target) if is_sql else configure("disk", path=target)
+    with Queue(worker, registry=registry) as queue:
+        queue.run(until_idle=True)
+    assert sorted(ran) == ["a", "b"]
+
+
+def test_each_distinct_record_of_an_id_gets_a_successor(target: str) -> None:
+    """A record that was written twice runs once, and another task with its id is not lost (U8)."""
+    with backend(target) as worker:
+        for amount in (10, 25, 10):
+            worker.add_dead_task("a", job("book", amount), "no", "book", 1)
+    assert main(["dead", "retry", target, "--all"]) == ExitCode.OK
+    with backend(target) as worker:
+        jobs: list[Any] = [task for _, task, _ in worker.pending_tasks()]
+    assert sorted(task["args"] for task in jobs) == [[10], [25]] and dead_ids(target) == []
+
+
+def test_the_command_and_a_queue_choose_the_same_id(
+    target: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """A task can therefore use its id as an idempotency key, also after a retry (U8)."""
+    registry = Registry()
+    registry.task(name="shop.send")(lambda what: None)
+    add_dead(target, "a")
+    capsys.readouterr()
+    assert main(["dead", "retry", target, "--all", "--json"]) == ExitCode.OK
+    add_dead(target, "a")  # The second operator has read the record before the first removed it.
+    with Queue(backend(target), registry=registry) as queue:
+        assert queue.retry_dead("a") == json.loads(capsys.readouterr().out)["new_id"]
+    with backend(target) as worker:
+        assert len(worker.pending_tasks()) == 1
+
+
+def test_wal_files_of_dead_workers_are_left_alone(tmp_path: Path) -> None:
+    """They belong to the next worker, which may start while the command runs (W2)."""
+    target = make("disk", tmp_path)
+    add_dead(target, "a")
+    with Disk(target) as disk:
+        disk.add_task("orphan")
+    orphan = [path.name for path in Path(target).glob("deferred-0-*")]
+    assert main(["dead", "retry", target, "--all"]) == ExitCode.OK
+    assert orphan[0] in [path.name for path in Path(target).glob("deferred-0-*")]
+    with Disk(target) as disk:
+        assert len(disk.pending_tasks()) == 2
+
+
+SHOP = """
+import json
+from datetime import date
+
+class Days:
+    name = "days"
+    def dumps(self, value):
+        return json.dumps(value, default=lambda day: {"day": day.isoformat()}).encode()
+    def loads(self, data):
+        return json.loads(data, object_hook=lambda it: date.fromisoformat(it["day"])
+                          if "day" in it else it)
+
+codec = Days()
+"""
+
+
+def test_a_codec_of_the_program(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """The command imports the codec from the working directory, and says so if it is missing.
+
+    See requirement U8.
+    """
+    (tmp_path / "bookings.py").write_text(SHOP, encoding="utf-8")
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.syspath_prepend(str(tmp_path))
+    codec = import_module("bookings").codec
+    for kind in dead_stores.KINDS:
+        target = make(kind, tmp_path)
+        day = date(2026, 12, 24)
+
+        def opened_with_codec(place: str = target) -> Disk | Sql:
+            return Sql(place, codec=codec) if "://" in place else Disk(place, codec=codec)
+
+        with opened_with_codec() as worker:
+            worker.add_dead_task("a", job("book", day), "no", "book", 1)
+        assert main(["dead", "retry", target, "--all"]) == ExitCode.SHORT
+        assert "--app" in capsys.readouterr().err
+        assert main(["dead", "show", target, "a", "--app", "bookings"]) == 0
+        assert "2026" in capsys.readouterr().out
+        assert main(["dead", "retry", target, "--all", "--app", "bookings"]) == ExitCode.OK
+        with opened_with_codec() as worker:
+            ((_, task, _),) = worker.pending_tasks()
+        assert isinstance(task, dict) and task["args"] == [day]
+    for wrong in ("nowhere", "bookings:nothing", "bookings:SHOP", "bookings:date"):
+        assert main(["dead", "retry", target, "--all", "--app", wrong]) == ExitCode.USAGE

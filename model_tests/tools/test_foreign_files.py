@@ -94,7 +94,7 @@ def test_a_foreign_store_is_rejected_and_unchanged(files: Files) -> None:
             Disk(path)
         with pytest.raises(DeliveryForeign):
             DeliveryQueue(path)
-        for command in (["dead", "list"], ["dead", "purge", "--all"]):
+        for command in (["dead", "list"], ["dead", "remove", "--all"]):
             assert main([*command, str(path)]) == 4
         # `depth` reads only the logs.
         assert files.keys() <= {DEAD, LOCK} or main(["depth", str(path)]) == 4
@@ -197,13 +197,12 @@ def test_a_deleted_dead_letter_file_is_reported_once(
         assert f"somebody has deleted '{tmp_path / DEAD}'" in warning.getMessage()
 
 
-@pytest.mark.parametrize("command", [["dead", "list"], ["dead", "verify"]])
-def test_the_commands_report_a_deleted_dead_letter_file(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str], command: list[str]
+def test_the_command_reports_a_deleted_dead_letter_file(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     Disk(tmp_path).close()
     (tmp_path / DEAD).unlink()
     before = contents(tmp_path)
-    assert main([*command, str(tmp_path)]) != 0
+    assert main(["dead", "list", str(tmp_path)]) != 0
     assert "somebody has deleted" in "".join(capsys.readouterr())
     assert contents(tmp_path) == before

@@ -15,7 +15,7 @@ import math
 import re
 import traceback
 from dataclasses import dataclass
-from typing import Protocol
+from typing import Protocol, runtime_checkable
 
 from lychgate import values
 from lychgate.errors import ConfigError, Refused
@@ -35,6 +35,7 @@ _PAIR = re.compile("[\ud800-\udbff][\udc00-\udfff]")
 _CODEC_NAME = re.compile(r"[A-Za-z0-9_.+-]{1,64}", re.ASCII)
 
 
+@runtime_checkable
 class Codec(Protocol):
     """Turns values into bytes and back.
 

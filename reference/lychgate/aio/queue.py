@@ -27,6 +27,7 @@ from lychgate.queue.signals import stopping_on_signals
 from lychgate.queue.store import Receipt
 from lychgate.queue.task import Registry, Task, registry
 from lychgate.queue.worker import Worker
+from lychgate.records import DeadTask
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -153,9 +154,9 @@ class Queue:
         """Enqueue a dead task again, and return its new id. Raises NotRetriable."""
         return await self._in_thread(partial(self._processes.mine().retry_dead, task_id))
 
-    async def retry_all_dead(self) -> dict[str, str]:
-        """Enqueue every dead task that can run. Return a dictionary from old ids to new ones."""
-        return await self._in_thread(self._processes.mine().retry_all_dead)
+    async def retry_all_dead(self, dead_tasks: Iterable[DeadTask] | None = None) -> dict[str, str]:
+        """Enqueue all dead tasks again, or only these. Return the new id for each old one."""
+        return await self._in_thread(partial(self._processes.mine().retry_all_dead, dead_tasks))
 
     async def stats(self) -> dict[str, int]:
         """Return the counters of this process's queue and backend."""

@@ -182,7 +182,7 @@ class DeadTasks:
 def _foreign_lines(path: str) -> str:
     return (
         f"{path!r} contains records of another program or version, which are kept but not listed. "
-        "`lychgate dead verify` shows them"
+        "`lychgate inspect` shows them"
     )
 
 

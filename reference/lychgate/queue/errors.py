@@ -22,7 +22,7 @@ class QueueBusy(QueueError):
 
 
 class NotRetriable(QueueError):
-    """A dead task cannot be retried, because its id or its name is unknown, or it is damaged."""
+    """A dead task cannot be retried, because its id is unknown, or it cannot be decoded."""
 
 
 class StoreUnavailable(QueueError):

@@ -17,8 +17,8 @@ from lychgate.log import queue_log as log
 from lychgate.queue import requeue
 from lychgate.queue.adapter import BackendStore
 from lychgate.queue.backpressure import BackPressure
-from lychgate.queue.errors import NotRetriable, QueueBusy, QueueClosed, Unloadable
-from lychgate.queue.job import Job, name_of, to_json
+from lychgate.queue.errors import NotRetriable, QueueBusy, QueueClosed
+from lychgate.queue.job import Job, to_json
 from lychgate.queue.options import Options, TaskCall
 from lychgate.queue.policy import Limits, publish_time
 from lychgate.queue.runner import Hook, RunCoroutine, Runner
@@ -112,14 +112,14 @@ class Process:
         self._wake_worker()
         return task.task_id
 
-    def retry_all_dead(self) -> dict[str, str]:
+    def retry_all_dead(self, dead_tasks: Iterable[DeadTask] | None) -> dict[str, str]:
         def skipped(error: NotRetriable) -> None:
             log.warning("A task stays dead: %s.", error)
             self._stats.count("queue_not_retriable")
 
         self._check_open()
-        # The list is read once, so a task that dies again meanwhile is not retried twice.
-        dead_tasks = self._setup.backend.list_dead_tasks()
+        if dead_tasks is None:  # The list is read once, so no task is retried twice.
+            dead_tasks = self._setup.backend.list_dead_tasks()
         new_ids = requeue.retry_all(self.store, dead_tasks, self._successor, skipped)
         self._stats.count("queue_revived", len(new_ids))
         self._wake_worker()
@@ -127,12 +127,7 @@ class Process:
 
     def _successor(self, dead: DeadTask) -> NewTask:
         codec = getattr(self._setup.backend, "codec", None)
-        task = requeue.successor(dead, self._setup.clock.now(), codec)
-        try:
-            self._setup.registry.named(name_of(task.value))
-        except Unloadable as error:
-            raise NotRetriable(f"the dead task {dead.task_id!r} cannot run: {error}") from error
-        return task
+        return requeue.successor(dead, self._setup.clock.now(), codec)
 
     def stats(self) -> dict[str, int]:
         worker = self._worker

@@ -25,6 +25,7 @@ from lychgate.queue.runner import Hook
 from lychgate.queue.signals import SIGNALS, stopping_on_signals
 from lychgate.queue.store import Receipt
 from lychgate.queue.task import Registry, Task, registry
+from lychgate.records import DeadTask
 from lychgate.threads import OsThreads, Threads
 
 P = ParamSpec("P")
@@ -164,9 +165,13 @@ class Queue:
         """Enqueue a dead task again, and return its new id. Raises NotRetriable (U4, U8)."""
         return self._processes.mine().retry_dead(task_id)
 
-    def retry_all_dead(self) -> dict[str, str]:
-        """Enqueue every dead task that can run. Return a dictionary from old ids to new ones."""
-        return self._processes.mine().retry_all_dead()
+    def retry_all_dead(self, dead_tasks: Iterable[DeadTask] | None = None) -> dict[str, str]:
+        """Enqueue all dead tasks again, or only these. Return the new id for each old one.
+
+        A task that cannot be retried stays dead, and the log says why. Pass every record of an id,
+        because all of them are removed.
+        """
+        return self._processes.mine().retry_all_dead(dead_tasks)
 
     def stats(self) -> dict[str, int]:
         """Return the counters of this process's queue and backend (D33)."""

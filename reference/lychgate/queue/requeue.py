@@ -1,4 +1,4 @@
-"""Enqueues dead tasks again (U4, U8). `Queue` and `lychgate dead retry` both use this file."""
+"""Enqueues dead tasks again (U4, U8)."""
 
 from __future__ import annotations
 

@@ -1,0 +1,258 @@
+"""`lychgate dead ACTION STORE` lists, shows, retries and removes dead tasks while workers run.
+
+STORE is the directory of a `Disk`, or the URL of an `Sql`. The command makes the same public calls
+that a program would make, and so has their guarantees. It runs no task, and adopts no log.
+
+Results go to stdout: a table, or with `--json` one JSON object on each line. Remarks go to stderr.
+"""
+
+from __future__ import annotations
+
+import argparse
+import importlib
+import json
+import os
+import shlex
+import sys
+from collections.abc import Iterator
+from dataclasses import fields
+from datetime import UTC, datetime
+from fnmatch import fnmatchcase
+from functools import partial
+from typing import TypeGuard
+
+from lychgate import (
+    Codec,
+    ConfigError,
+    DeadTask,
+    Disk,
+    JsonCodec,
+    LychgateError,
+    Queue,
+    Sql,
+    Undecodable,
+)
+from lychgate_tools.operate.directory import require_directory
+from lychgate_tools.options import positive
+from lychgate_tools.ui import ExitCode, Progress, UserError, add_command, plain, table, wrapped
+
+EXAMPLE = """lychgate dead list storage --class 'shop.*'
+  lychgate dead show storage 00001764500000000000-0123456789abcdef
+  lychgate dead retry sqlite:///tasks.db --error TimeoutError
+  lychgate dead remove storage --all
+
+--class and --error take patterns with * and ?, and you can repeat them.
+
+The exit code is 1 if a task is missing or cannot be retried, 3 if the store cannot be used,
+and 4 if the command line is wrong."""
+
+_ACTIONS = {
+    "list": ("list dead tasks, oldest first", "list storage --limit 20"),
+    "show": ("show everything about these dead tasks", "show storage ID"),
+    "retry": ("enqueue dead tasks again, with new ids", "retry storage --all"),
+    "remove": ("remove dead tasks", "remove storage --class 'mail.*'"),
+}
+_MESSAGE_MAX = 60
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.set_defaults(ids=[], classes=[], errors=[], all=False)
+    choices = parser.add_subparsers(dest="action", metavar="ACTION", required=True)
+    for name, (summary, example) in _ACTIONS.items():
+        add = add_command(choices, name, summary, f"lychgate dead {example}").add_argument
+        add("store", metavar="STORE", help="a directory, or the URL of a database")
+        if name == "list":
+            add("--limit", type=positive, default=50, help="show this many tasks (default: 50)")
+        else:
+            add("ids", metavar="ID", nargs="+" if name == "show" else "*", help="a task's id")
+        if name in ("retry", "remove"):
+            add("--all", action="store_true", help=f"{name} every dead task")
+        if name != "show":
+            pattern = partial(add, metavar="PATTERN", action="append", default=[])
+            pattern("--class", dest="classes", help="only tasks whose name matches")
+            pattern("--error", dest="errors", help="only tasks whose error class matches")
+        add("--app", metavar="MODULE[:CODEC]", help="take the codec from this module of yours")
+        add("--prefix", default="deferred-", help="the file names' prefix (default: %(default)s)")
+
+
+def run(args: argparse.Namespace) -> int:
+    ways = sum(map(bool, (args.ids, args.classes or args.errors, args.all)))
+    if args.action in ("retry", "remove") and ways != 1:
+        hint = f"see lychgate dead {args.action} --help"
+        raise UserError(f"choose tasks by ids, by filters or with --all ({hint})", ExitCode.USAGE)
+    action = {"list": _list, "show": _show, "retry": _retry, "remove": _remove}[args.action]
+    try:
+        with _open(args) as store:
+            chosen = _chosen(store, args)
+            code = action(store, chosen, args)
+            _report_damage(store, args)
+    except ConfigError as error:
+        raise UserError(str(error), ExitCode.USAGE) from error
+    except LychgateError as error:
+        raise UserError(str(error), ExitCode.FAULT) from error
+    for task_id in sorted(set(args.ids) - {dead.task_id for dead in chosen}):
+        _say(f"No dead task has the id {plain(task_id)}; `lychgate dead list` shows the ids.")
+        code = ExitCode.SHORT
+    return code
+
+
+def _open(args: argparse.Namespace) -> Disk | Sql:
+    codec = JsonCodec() if args.app is None else _load_codec(args.app)
+    if "://" in args.store:
+        return Sql(args.store, pool_size=1, codec=codec)
+    require_directory(args.store)
+    # `Disk` would create a store, and a mistyped path would then seem to have no dead tasks.
+    if not os.path.lexists(_dead_file(args)):
+        raise UserError(
+            f"there is no file {_dead_file(args)!r}; check the path, or give the store's --prefix. "
+            "If both are right, somebody has deleted the dead tasks",
+            ExitCode.USAGE,
+        )
+    return Disk(args.store, args.prefix, codec=codec)
+
+
+def _dead_file(args: argparse.Namespace) -> str:
+    return os.path.join(args.store, f"{args.prefix}dead_tasks-0")
+
+
+def _chosen(store: Disk | Sql, args: argparse.Namespace) -> list[DeadTask]:
+    """Return all records of each chosen id, because a store removes all records of an id."""
+
+    def matches(name: str, patterns: list[str]) -> bool:
+        return not patterns or any(fnmatchcase(name, pattern) for pattern in patterns)
+
+    is_first_page = args.action == "list" and not (args.classes or args.errors)
+    records = store.list_dead_tasks(args.limit + 1 if is_first_page else None)
+    ids = set(args.ids) or {
+        dead.task_id
+        for dead in records
+        if matches(dead.task_class, args.classes) and matches(dead.error_class, args.errors)
+    }
+    return [dead for dead in records if dead.task_id in ids]
+
+
+def _list(store: Disk | Sql, chosen: list[DeadTask], args: argparse.Namespace) -> ExitCode:
+    shown = chosen[: args.limit]
+    if args.json:
+        for dead in shown:
+            print(_as_json(dead))
+    elif shown:
+        print(table(("id", "died at", "class", "attempts", "error"), map(_as_row, shown)))
+    if len(chosen) > len(shown):
+        _say("There are more dead tasks. To see them, raise --limit.")
+    elif not chosen:
+        _say("No dead tasks were found.")
+    return ExitCode.OK
+
+
+def _show(store: Disk | Sql, chosen: list[DeadTask], args: argparse.Namespace) -> ExitCode:
+    for dead in chosen:
+        print(_as_json(dead) if args.json else _as_block(dead))
+    return ExitCode.OK
+
+
+def _retry(store: Disk | Sql, chosen: list[DeadTask], args: argparse.Namespace) -> ExitCode:
+    def with_progress() -> Iterator[DeadTask]:
+        for number, dead in enumerate(chosen):
+            progress.update(number)
+            yield dead
+
+    with Queue(store) as queue, Progress("retrying", len(chosen), "tasks") as progress:
+        new_ids = queue.retry_all_dead(with_progress())  # This logs why a task stays dead.
+    by_id = {dead.task_id: dead for dead in chosen}
+    for task_id, dead in by_id.items():
+        if args.json:
+            print(json.dumps({"task_id": task_id, "new_id": new_ids.get(task_id)}))
+        if task_id not in new_ids and isinstance(dead.context, Undecodable):
+            codec = plain(dead.context.codec)
+            _say(f"{plain(task_id)} needs the codec {codec}; name it with --app MODULE:CODEC.")
+    _say(f"requeued: {len(new_ids)} of {len(by_id)}")
+    return ExitCode.OK if len(new_ids) == len(by_id) else ExitCode.SHORT
+
+
+def _remove(store: Disk | Sql, chosen: list[DeadTask], args: argparse.Namespace) -> ExitCode:
+    removed = store.remove_dead_tasks([dead.task_id for dead in chosen])
+    print(json.dumps({"removed": removed}) if args.json else f"removed: {removed}")
+    return ExitCode.OK
+
+
+def _report_damage(store: Disk | Sql, args: argparse.Namespace) -> None:
+    if isinstance(store, Disk) and store.stats().get("dead_lines_skipped"):
+        _say("Some lines were skipped, because they are damaged or foreign. To see them, run:")
+        # The command is not wrapped, so that the operator can copy it.
+        print(f"lychgate inspect {shlex.quote(_dead_file(args))}", file=sys.stderr)
+
+
+def _load_codec(spec: str) -> Codec:
+    """Return the codec that `MODULE:CODEC` names, or the only one in `MODULE`, or else JSON."""
+    module, _, name = spec.partition(":")
+    if os.getcwd() not in sys.path:
+        sys.path.insert(0, os.getcwd())  # The user's program is usually in this directory.
+    try:
+        members = vars(importlib.import_module(module))
+    except Exception as error:  # The user's module may raise anything.
+        what = f"{type(error).__name__}: {error}".splitlines()[0]
+        hint = "run the command where your program can import it, or set PYTHONPATH"
+        raise UserError(f"cannot load {module}: {what}; {hint}", ExitCode.USAGE) from error
+    codecs = [it for key, it in members.items() if name in ("", key) and _is_codec(it)]
+    if name and not codecs:
+        hint = "name an object that has `name`, `dumps` and `loads`"
+        raise UserError(f"{spec} is not a codec; {hint}", ExitCode.USAGE)
+    if any(codec is not codecs[0] for codec in codecs):
+        hint = f"name one of them with --app {module}:CODEC"
+        raise UserError(f"{module} has several codecs; {hint}", ExitCode.USAGE)
+    return codecs[0] if codecs else JsonCodec()
+
+
+def _is_codec(value: object) -> TypeGuard[Codec]:
+    return isinstance(value, Codec) and not isinstance(value, type)
+
+
+def _as_row(dead: DeadTask) -> tuple[object, ...]:
+    error = plain(_error(dead))
+    if len(error) > _MESSAGE_MAX:
+        error = error[: _MESSAGE_MAX - 3] + "..."
+    return plain(dead.task_id), _time(dead.failed_at), plain(dead.task_class), dead.attempts, error
+
+
+def _as_block(dead: DeadTask) -> str:
+    values = {
+        "class": dead.task_class,
+        "attempts": str(dead.attempts),
+        "died at": _time(dead.failed_at),
+        "enqueued at": "" if dead.enqueued_at is None else _time(dead.enqueued_at),
+        "error": _error(dead),
+        "context": repr(dead.context),
+    }
+    lines = wrapped(plain(dead.task_id))
+    for name, value in values.items():
+        if value:
+            lines += wrapped(f"{name}: {plain(value)}", "  ", "    ")
+    if dead.traceback:
+        lines.append("  traceback (most recent call last):")
+        lines += [f"  {plain(line)}" for line in dead.traceback.rstrip("\n").split("\n")]
+    return "\n".join(lines)
+
+
+def _as_json(dead: DeadTask) -> str:
+    """Return the fields of a dead task. A context that JSON cannot hold is given as its repr."""
+    record = {field.name: getattr(dead, field.name) for field in fields(dead)}
+    try:
+        return json.dumps(record, default=repr, allow_nan=False)
+    except (TypeError, ValueError):
+        return json.dumps({**record, "context": repr(dead.context)})
+
+
+def _error(dead: DeadTask) -> str:
+    return f"{dead.error_class}: {dead.error_message}".strip(": ")
+
+
+def _time(seconds: float) -> str:
+    try:
+        return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%d %H:%M:%SZ")
+    except (ValueError, OverflowError, OSError):
+        return repr(seconds)
+
+
+def _say(text: str) -> None:
+    print("\n".join(wrapped(text, stream=sys.stderr)), file=sys.stderr)

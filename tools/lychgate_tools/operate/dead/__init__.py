@@ -1,1 +1,0 @@
-"""`lychgate dead` lists, retries and removes dead tasks while the workers keep running."""
