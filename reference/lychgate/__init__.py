@@ -128,8 +128,3 @@ __all__ = [
     "current",
     "task",
 ]
-
-for _name in __all__:
-    _public = globals()[_name]
-    if isinstance(_public, type):
-        _public.__module__ = __name__  # A printed or pickled name must not depend on our layout.

@@ -30,9 +30,3 @@ async def configure(backend: str | None = "disk", **options: Any) -> Disk | Sql 
     if backend == "sql":
         return await Sql.open(**options)
     return Nil() if backend is None else await Disk.open(**options)
-
-
-for _name in __all__:
-    _public = globals()[_name]
-    if isinstance(_public, type):
-        _public.__module__, _public.__qualname__ = __name__, _name  # This hides our layout.
