@@ -1,6 +1,6 @@
 """This package has the mutants that are not installed, and the control stores that they patch.
 
-Each `.txt` file holds mutants in the form that `lychgate_conformance.mutants.registry` describes.
+Each `.txt` file holds mutants in the form that `lychgate_conformance.mutants.mutant` describes.
 A mutant names the cases that must fail on it, and `trial` checks that they do. A control store has
 no bug, so the suite must find nothing in it.
 """
@@ -16,8 +16,8 @@ QUEUES = ("examples.sqlite_queue:SqliteQueue", "mutants.stores.log_queue:LogQueu
 """These are correct delivery queues that share no code with the engine."""
 
 LANGUAGES = {
-    "c": Mutant("c", "", (), "examples/c_adapter.c"),
-    "node": Mutant("node", "", (), "examples/node_adapter.mjs"),
-    "ruby": Mutant("ruby", "", (), "examples/ruby_adapter.rb"),
+    "c": Mutant("c", "", "examples/c_adapter.c"),
+    "node": Mutant("node", "", "examples/node_adapter.mjs"),
+    "ruby": Mutant("ruby", "", "examples/ruby_adapter.rb"),
 }
 """These are the adapters in other languages, without a patch."""

@@ -14,7 +14,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from lychgate_conformance.mutants.registry import every_mutant
+from lychgate_conformance.mutants import every_mutant
 
 
 def main(name: str) -> int:
@@ -25,7 +25,7 @@ def main(name: str) -> int:
         return 3
     scripts = {"node": ("--input-type=module", "-e"), "ruby": ("-e",)}
     if mutant.program in scripts:
-        os.execv(program, [program, *scripts[mutant.program], mutant.source()])
+        os.execv(program, [program, *scripts[mutant.program], mutant.source(mutant.backend)])
     with tempfile.TemporaryDirectory() as place:
         binary = mutant.command(Path(place)).words[0]
         fd = os.open(binary, os.O_RDONLY)

@@ -18,7 +18,7 @@ from lychgate_conformance.blackbox.strace import strace_path
 from lychgate_conformance.cases.table import SCENARIOS, WRITTEN
 from lychgate_conformance.harness.case import all_cases
 from lychgate_conformance.harness.target import Target, load_command, load_target
-from lychgate_conformance.mutants.registry import Mutant, every_mutant
+from lychgate_conformance.mutants import Mutant, every_mutant
 from lychgate_conformance.runner.options import Options
 from lychgate_conformance.runner.result import Result
 from lychgate_conformance.runner.run import run
@@ -144,7 +144,7 @@ def controls(levels: Collection[int]) -> dict[str, tuple[str, ...]]:
         ),
     }
     for language, adapter in LANGUAGES.items():
-        mutants = [it for it in every_mutant() if it.path == adapter.path]
+        mutants = [it for it in every_mutant() if it.backend == adapter.backend]
         named = {case_id for mutant in mutants for case_id in mutant.kills}
         found[language] = tuple(it for it in every if it in named)
     return {name: case_ids for name, case_ids in found.items() if case_ids}

@@ -5,8 +5,6 @@ A case that hangs, or an error of the suite itself, does not count as catching a
 
 from __future__ import annotations
 
-import shutil
-
 import pytest
 
 from lychgate_conformance import Options, Verdict, load_target, run
@@ -38,19 +36,5 @@ def test_control_is_not_killed(level: int) -> None:
     assert trouble == []
     assert sum(it.verdict is Verdict.PASS for it in report.results) >= 40
 
-
-@pytest.mark.slow
-@pytest.mark.skipif(not shutil.which("strace"), reason="some of the cases need strace")
-def test_the_copy_of_the_engine_passes_what_its_mutants_fail() -> None:
-    """A mutant of the engine must fail because of its patch, and not because it is a copy."""
-    copies = [it for it in every_mutant() if it.path.startswith("../reference/")]
-    named = tuple(sorted({case_id for mutant in copies for case_id in mutant.kills}))
-    report = run(
-        load_target(f"{__name__}:unpatched_copy", in_process=True), Options(case_ids=named)
-    )
-    assert [it.case.id for it in report.results if it.verdict is not Verdict.PASS] == []
-
-
-unpatched_copy = Mutant("unpatched", "", (), "../reference/lychgate/core/lock.py", "Disk").factory
 
 _QUIET = (Verdict.PASS, Verdict.NOT_SUPPORTED)

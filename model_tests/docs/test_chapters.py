@@ -14,7 +14,7 @@ import pytest
 from dev.chapters import evidence, excerpts, markdown, traces
 from dev.chapters.chapter import CORE, ROOT, Chapter, Switch, chapters, switches
 from lychgate_conformance import Options, Verdict, load_target, run
-from lychgate_conformance.mutants.patch import Edit
+from lychgate_conformance.mutants.edits import Edit
 from lychgate_tools.check import manifest
 from lychgate_tools.check.spec_dir import own_spec
 from lychgate_tools.page.from_dead_letter import MODULE_PATH
@@ -88,8 +88,10 @@ def test_an_excerpt_that_no_longer_fits_says_why(entry: str, reason: str) -> Non
 
 def test_a_patch_that_no_longer_fits_names_its_switch() -> None:
     switch = switches()["without-fsync"]
-    mutant = replace(switch.mutant, edits=(Edit("", "a line that is gone", ""),))
-    with pytest.raises(UserError, match="switch without-fsync no longer fits .*dead_letters.py"):
+    mutant = replace(
+        switch.mutant, edits=(Edit(switch.mutant.places[0], "", "a line that is gone", ""),)
+    )
+    with pytest.raises(UserError, match="mutant without-fsync no longer fits.*core.txt"):
         excerpts.gap(replace(switch, mutant=mutant))
 
 

@@ -1,15 +1,29 @@
-"""A mutant is a backend with one deliberate bug, which the suite must find.
+"""A mutant is correct code with one deliberate bug, which one of our checks must notice.
 
-`lychgate conform --mutant first-wins` runs one, and `lychgate_conformance.mutants:first-wins` names
-it as a backend. A few mutants are installed, so that users can see what each level finds. A
-checkout has one for every case. `registry` says how they are written.
+The conformance suite, the Hypothesis machines and the chapters share one catalogue, so a bug has
+the same name everywhere. `lychgate conform --mutant first-wins` runs the suite on a mutant. Those
+that a page names are installed, and a checkout has many more. `mutant.py` describes the format.
 """
 
 from __future__ import annotations
 
-from lychgate_conformance.mutants.registry import Mutant, all_mutants, every_mutant, find_mutant
+from lychgate_conformance.mutants.mutant import Mutant, catalogue, planted
 
-__all__ = ["Mutant", "all_mutants", "every_mutant", "find_mutant"]
+__all__ = ["Mutant", "all_mutants", "catalogue", "every_mutant", "find_mutant", "planted"]
+
+
+def every_mutant() -> tuple[Mutant, ...]:
+    """Return the mutants that the suite must catch."""
+    return tuple(it for it in catalogue().values() if it.kills)
+
+
+def all_mutants() -> tuple[Mutant, ...]:
+    """Return those of `every_mutant` that are written in Python."""
+    return tuple(it for it in every_mutant() if not it.program)
+
+
+def find_mutant(name: str) -> Mutant | None:
+    return next((it for it in all_mutants() if it.name == name), None)
 
 
 def __getattr__(name: str) -> object:

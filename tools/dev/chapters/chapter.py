@@ -9,8 +9,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from lychgate_conformance.mutants import Mutant, every_mutant
-from lychgate_conformance.mutants.patch import Edit
+from lychgate_conformance.mutants import Mutant, catalogue
 from lychgate_tools.ui import ExitCode, UserError, named
 
 ROOT = Path(__file__).parents[3]
@@ -39,16 +38,16 @@ class Switch:
 
     @property
     def path(self) -> str:
-        return self.mutant.path.removeprefix("../")
+        [module] = self.mutant.places
+        return f"reference/{module.replace('.', '/')}.py"
 
     def source(self) -> str:
         """Return the text of the broken module. Raise `UserError` if the patch no longer fits."""
         try:
-            return self.mutant.source()
+            return self.mutant.source(*self.mutant.places)
         except LookupError as error:
             raise UserError(
-                f"the patch of the switch {self.name} no longer fits {self.path}: {error}. "
-                f"Correct its edits in switches.toml, or else the mutant {self.name}.",
+                f"{error}. Correct it in conformance/lychgate_conformance/mutants/core.txt.",
                 ExitCode.SHORT,
             ) from error
 
@@ -123,15 +122,11 @@ def chapters() -> tuple[Chapter, ...]:
 
 @cache
 def switches() -> dict[str, Switch]:
-    """Return the switches by name. One that the suite catches is a mutant of that name as well."""
-    mutants = {mutant.name: mutant for mutant in every_mutant()}
-    found = {}
-    for name, fields in _read(_TEXT / "switches.toml").items():
-        if "edits" in fields:
-            edits = tuple(Edit("", old, new) for old, new in fields.pop("edits"))
-            mutants[name] = Mutant(name, "", (), f"../{CORE}/{fields.pop('file')}", edits=edits)
-        found[name] = Switch(name, mutant=named("mutant", name, mutants), **fields)
-    return found
+    """Return the switches by name. Each has the name of its mutant."""
+    return {
+        name: Switch(name, mutant=named("mutant", name, catalogue()), **fields)
+        for name, fields in _read(_TEXT / "switches.toml").items()
+    }
 
 
 def _read(path: Path) -> dict[str, Any]:

@@ -9,16 +9,15 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from collections.abc import Callable
+from contextlib import ExitStack
 from functools import partial
-from importlib import import_module
 from pathlib import Path
-from types import FunctionType
 from typing import Any
 
 from dev.chapters.chapter import Chapter, Switch, chapters, switches
 from dev.walk import bindings
+from lychgate_conformance.mutants import planted
 from lychgate_tools.check import manifest
 from lychgate_tools.check.spec_dir import own_spec
 from lychgate_tools.check.spec_text import without_comments
@@ -155,7 +154,7 @@ def shrink(switch: Switch) -> Entry:
 
     recording = type(machine.__name__, (machine,), {"teardown": teardown})
     options = {"derandomize": True, "report_multiple_bugs": False, "phases": ("generate", "shrink")}
-    with _broken_core(switch):
+    with planted(switch.mutant):
         try:
             harness.run_examples(recording, switch.machine_model, 2000, **options)
         except Exception as error:  # Hypothesis has run the smallest example last.
@@ -171,7 +170,7 @@ def replay(switch: Switch, entry: Entry) -> str:
     """Take the recorded steps in the broken core. Return the error of the last one, if any."""
     harness, machine = bindings.machine("DeadLetter")
     model = harness.load(machine, switch.machine_model)
-    with _broken_core(switch), ExitStack() as stack:
+    with planted(switch.mutant), ExitStack() as stack:
         twin = machine(model)
         stack.callback(twin.teardown)
         twin.check()
@@ -187,27 +186,3 @@ def replay(switch: Switch, entry: Entry) -> str:
 
 def _first_line(error: Exception) -> str:
     return f"{type(error).__name__}: {error}".splitlines()[0]
-
-
-@contextmanager
-def _broken_core(switch: Switch) -> Iterator[None]:
-    """Give the functions of the core the code that they have in the broken module."""
-    module = import_module(f"lychgate.core.{Path(switch.path).stem}")
-    broken: dict[str, Any] = {"__name__": module.__name__}
-    exec(compile(switch.source(), switch.path, "exec"), broken)
-    real = dict(_functions(vars(module), module.__name__))
-    with ExitStack() as stack:
-        for name, function in _functions(broken, module.__name__):
-            stack.callback(setattr, real[name], "__code__", real[name].__code__)
-            real[name].__code__ = function.__code__
-        yield
-
-
-def _functions(namespace: dict[str, Any], module: str) -> Iterator[tuple[str, FunctionType]]:
-    """Yield the functions and methods that a module defines, with their qualified names."""
-    for value in namespace.values():
-        if getattr(value, "__module__", None) == module:
-            if isinstance(value, FunctionType):
-                yield value.__qualname__, value
-            elif isinstance(value, type):
-                yield from _functions(dict(vars(value)), module)

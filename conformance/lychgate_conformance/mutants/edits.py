@@ -1,0 +1,132 @@
+"""Apply text edits to source code, and make a running process use the edited code.
+
+The old text of an edit must occur exactly once, with any white space. The new text replaces it, and
+is indented like the line in which the old text begins. An edit that no longer fits is an error,
+because its mutant would otherwise be tested without its bug.
+"""
+
+from __future__ import annotations
+import __future__
+
+import ast
+import inspect
+import re
+from collections.abc import Iterable, Iterator
+from contextlib import ExitStack, contextmanager
+from itertools import pairwise
+from types import CodeType, ModuleType
+from typing import Any, NamedTuple
+
+
+class Edit(NamedTuple):
+    """An edit replaces one piece of text in one file."""
+
+    place: str
+    """This is the name of a module, or the path of a source file in another language."""
+    definition: str
+    """The old text lies in this function or class, such as `LockFile.take`. It may be empty."""
+    old: str
+    new: str
+
+
+def edited(source: str, edits: Iterable[Edit]) -> str:
+    """Return the source with all edits made at once. Raise LookupError if one does not fit."""
+    changes = []
+    for edit in edits:
+        pattern = re.compile(r"\s+".join(map(re.escape, edit.old.split())))
+        found = list(pattern.finditer(source, *_span(source, edit.definition)))
+        if len(found) != 1:
+            where = edit.definition or edit.place
+            raise LookupError(f"{edit.old!r} occurs {len(found)} times in {where}, and not once")
+        line = source[source.rfind("\n", 0, found[0].start()) + 1 :]
+        margin = line[: len(line) - len(line.lstrip(" "))]
+        changes.append((*found[0].span(), edit.new.replace("\n", f"\n{margin}")))
+    if any(one[1] > other[0] for one, other in pairwise(sorted(changes))):
+        raise LookupError("two edits overlap")
+    for begin, end, new in sorted(changes, reverse=True):
+        source = source[:begin] + new + source[end:]
+    return source
+
+
+def _span(source: str, definition: str) -> tuple[int, int]:
+    """Return the offsets between which a function or class lies. An empty name means everything."""
+    if not definition:
+        return 0, len(source)
+    node: Any = ast.parse(source)
+    for name in definition.split("."):
+        node = next((it for it in node.body if getattr(it, "name", "") == name), None)
+        if node is None:
+            raise LookupError(f"there is no {definition}")
+    lines = source.split("\n")
+    return len("\n".join(lines[: node.lineno - 1])), len("\n".join(lines[: node.end_lineno]))
+
+
+@contextmanager
+def replaced(module: ModuleType, source: str) -> Iterator[None]:
+    """Let a loaded module behave like `source` during the block, in this process and its forks.
+
+    A function whose body differs stays the same object and gets new code, so everybody who has
+    imported it sees the change. Any other statement that differs is executed, and the names that
+    it binds are set in its module or class. A name that another module has imported keeps its
+    old value there.
+    """
+    filename = str(module.__file__)
+    codes = dict(_codes(compile(source, filename, "exec", dont_inherit=True)))
+
+    def update(owner: object, old: list[ast.stmt], new: list[ast.stmt]) -> None:
+        unchanged, namesakes = set(map(ast.dump, old)), {_header(it): it for it in old}
+        for statement in (it for it in new if ast.dump(it) not in unchanged):
+            match statement, namesakes.get(_header(statement)):
+                case ast.ClassDef(name=name, body=body), ast.ClassDef(body=old_body):
+                    update(vars(owner)[name], old_body, body)
+                case ((ast.FunctionDef() | ast.AsyncFunctionDef()) as it, ast.stmt()):
+                    function = _unwrapped(vars(owner)[it.name])
+                    undo.callback(setattr, function, "__code__", function.__code__)
+                    function.__code__ = codes[it.name, (*it.decorator_list, it)[0].lineno]
+                case _:
+                    for name, value in _bindings(statement, module).items():
+                        undo.enter_context(_attribute(owner, name, value))
+
+    with ExitStack() as undo:
+        update(module, ast.parse(inspect.getsource(module)).body, ast.parse(source).body)
+        yield
+
+
+def _header(statement: ast.stmt) -> str:
+    """Describe a statement without its body, so that two versions of a definition are equal."""
+    fields = {name: it for name, it in ast.iter_fields(statement) if name != "body"}
+    return ast.dump(type(statement)(**fields))
+
+
+def _codes(code: CodeType) -> Iterator[tuple[tuple[str, int], CodeType]]:
+    """Yield the code of each function in a module, with its name and its first line."""
+    for constant in code.co_consts:
+        if isinstance(constant, CodeType):
+            yield (constant.co_name, constant.co_firstlineno), constant
+            yield from _codes(constant)
+
+
+def _unwrapped(member: Any) -> Any:
+    """Return the plain function behind a property or a decorator."""
+    return inspect.unwrap(member.fget if isinstance(member, property) else member)
+
+
+def _bindings(statement: ast.stmt, module: ModuleType) -> dict[str, object]:
+    """Execute a statement with the globals of a module, and return the names that it binds."""
+    flags = __future__.annotations.compiler_flag
+    names: dict[str, object] = {}
+    exec(compile(ast.Module([statement], []), "<mutant>", "exec", flags), vars(module), names)
+    return {name: it for name, it in names.items() if name != "__annotations__"}
+
+
+@contextmanager
+def _attribute(owner: object, name: str, value: object) -> Iterator[None]:
+    before = dict(vars(owner))
+    setattr(owner, name, value)
+    try:
+        yield
+    finally:
+        if name in before:
+            setattr(owner, name, before[name])
+        else:
+            delattr(owner, name)

@@ -1,0 +1,198 @@
+"""Read the catalogue of deliberate bugs, and plant one of them.
+
+The catalogue consists of the `.txt` files of this package and, in a checkout, of those in
+`conformance/mutants`. A line with `@` names a module, and each paragraph after it is one mutant:
+
+    @ lychgate.core.dead_letters disk
+
+    without-fsync: Acknowledges a dead task that is only in the page cache.
+      scenario add-dead
+      in DeadLetters.add
+      - self._fs.fsync(live)
+      + pass
+
+- The second word after `@` names the backend that the conformance suite tests. `@ module:Class`
+  names a module and a backend at once, and `@ folder/file.c` names an adapter in another language.
+- `-` and `+` lines are an edit, by the rules of `edits.py`. A line `in NAME` or `in module:NAME`
+  confines the edits after it to one function or class.
+- `+` lines without a `-` override methods of the backend's class, and may call `super()`.
+- Any other line is a note, whose first word is its key. Notes say which check must notice the bug.
+"""
+
+from __future__ import annotations
+
+import functools
+import inspect
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator, Mapping
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
+from dataclasses import dataclass, field
+from importlib import import_module
+from itertools import groupby
+from pathlib import Path
+from textwrap import indent
+from types import ModuleType
+
+from lychgate_conformance.mutants.edits import Edit, edited, replaced
+from lychgate_conformance.mutants.engine import patched_disk
+from lychgate_conformance.protocol.resolve import Factory, resolve
+from lychgate_conformance.protocol.session import Command
+
+_INSTALLED = Path(__file__).parent
+_HOME = _INSTALLED.parents[1]
+"""In a checkout this is the folder `conformance`, where the paths of adapters begin."""
+_PROGRAMS = {".c": "cc", ".mjs": "node", ".rb": "ruby"}
+
+
+@dataclass(frozen=True)
+class Mutant:
+    """A mutant is correct code with one deliberate bug."""
+
+    name: str
+    bug: str
+    """This sentence says what is wrong."""
+    backend: str
+    """The suite tests this backend or this adapter's file. It is empty if the suite has none."""
+    edits: tuple[Edit, ...] = ()
+    notes: Mapping[str, str] = field(default_factory=dict, hash=False)
+
+    @property
+    def program(self) -> str:
+        """Return the program that runs or compiles the backend, or "" if it is in Python."""
+        return _PROGRAMS.get(Path(self.backend).suffix, "") if "/" in self.backend else ""
+
+    @property
+    def places(self) -> list[str]:
+        """Return the modules or files that the edits change."""
+        return list(dict.fromkeys(it.place for it in self.edits))
+
+    def source(self, place: str) -> str:
+        """Return the text of a module or file with the bug. Raise LookupError if it has changed."""
+        if self.program:
+            text = (_HOME / place).read_text(encoding="utf-8")
+        else:
+            text = inspect.getsource(import_module(place))
+        edits = [it for it in self.edits if it.place == place]
+        try:
+            text = edited(text, (it for it in edits if it.old))
+        except LookupError as error:
+            raise LookupError(f"the mutant {self.name} no longer fits: {error}") from None
+        name = self.backend.partition(":")[2]
+        overrides = (indent(it.new, "    ") for it in edits if not it.old)
+        return text + "".join(f"\n\nclass {name}({name}):\n{it}\n" for it in overrides)
+
+    @property
+    def kills(self) -> tuple[str, ...]:
+        """Return the cases that must fail on the mutant."""
+        return tuple(self.notes.get("cases", "").split())
+
+    @property
+    def spec(self) -> str:
+        """Return the name by which any process can load a mutant in Python."""
+        return f"{__package__}:{self.name}"
+
+    @property
+    def factory(self) -> Factory:
+        return _loaded(self)
+
+    def surroundings(self) -> AbstractContextManager[object]:
+        """Return a context that runs the server of the mutant, if it needs one."""
+        return nullcontext() if self.program else getattr(self.factory, "serving", nullcontext)()
+
+    def command(self, place: Path) -> Command:
+        program, *words = self._build(place)
+        return Command((shutil.which(program) or program, *words))
+
+    @contextmanager
+    def running(self) -> Iterator[str | tuple[str, ...]]:
+        """Plant the bug, and yield the name of the backend or the command of its adapter.
+
+        If the backend needs a server, it runs during the block.
+        """
+        if self.program:
+            with tempfile.TemporaryDirectory(prefix="lychgate-mutant-") as folder:
+                yield self._build(Path(folder))
+        else:
+            with planted(self), getattr(resolve(self.backend), "serving", nullcontext)():
+                yield self.backend
+
+    def _build(self, folder: Path) -> tuple[str, ...]:
+        file, binary = folder / Path(self.backend).name, str(folder / "adapter")
+        file.write_text(self.source(self.backend), encoding="utf-8")
+        if self.program != "cc":
+            return self.program, str(file)
+        subprocess.run(["cc", "-w", "-o", binary, str(file)], check=True)
+        return (binary,)
+
+
+@functools.cache
+def _loaded(mutant: Mutant) -> Factory:
+    """Execute the edited source as a module of its own, and return its class."""
+    [place] = mutant.places
+    if mutant.backend == "disk":
+        file = Path(inspect.getfile(import_module(place)))
+        return patched_disk(mutant.name, file, mutant.source(place))
+    module = ModuleType(f"{__package__}.{mutant.name}")
+    sys.modules[module.__name__] = module  # `dataclass` looks the module up there.
+    exec(compile(mutant.source(place), f"<{mutant.name}>", "exec"), module.__dict__)
+    factory: Factory = getattr(module, mutant.backend.partition(":")[2])
+    return factory
+
+
+@contextmanager
+def planted(mutant: Mutant) -> Iterator[None]:
+    """Give this process, and the processes that it forks, the bug of a mutant during the block.
+
+    Raises LookupError if an edit no longer fits its module.
+    """
+    with ExitStack() as stack:
+        for place in mutant.places:
+            stack.enter_context(replaced(import_module(place), mutant.source(place)))
+        yield
+
+
+@functools.cache
+def catalogue() -> Mapping[str, Mutant]:
+    """Return all mutants by name: the installed ones, and in a checkout all others too."""
+    folders = [_INSTALLED, _HOME / "mutants"] if _HOME.name == "conformance" else [_INSTALLED]
+    found: dict[str, Mutant] = {}
+    for file in (it for folder in folders for it in folder.glob("*.txt")):
+        for mutant in read(file.read_text(encoding="utf-8")):
+            if found.setdefault(mutant.name, mutant) is not mutant:
+                raise ValueError(f"two mutants have the name {mutant.name}")
+    return dict(sorted(found.items()))
+
+
+def read(text: str) -> Iterator[Mutant]:
+    """Yield the mutants of one file. Lines that belong to no mutant are comments."""
+    for section in re.split(r"(?m)^@ ", text)[1:]:
+        target, _, backend = section.partition("\n")[0].partition(" ")
+        if ":" in target or "/" in target:
+            backend = target
+        for name, bug, body in re.findall(r"(?m)^(\S+): (.*)((?:\n  .*)+)", section):
+            edits, notes = _read_body(target.partition(":")[0], body.split("\n  ")[1:])
+            yield Mutant(name, bug, backend, edits, notes)
+
+
+def _read_body(place: str, lines: list[str]) -> tuple[tuple[Edit, ...], dict[str, str]]:
+    edits, notes, definition, old = [], {}, "", ""
+    for word, group in groupby(lines, key=lambda it: it.partition(" ")[0]):
+        text = "\n".join(it.partition(" ")[2] for it in group)
+        match word:
+            case "-":
+                old = text
+            case "+":
+                edits.append(Edit(place, definition, old, text))
+                old = ""
+            case "in":
+                module, _, definition = text.rpartition(":")
+                place = module or place
+            case _:
+                notes[word] = text
+    if old:
+        raise ValueError(f"no line with + replaces {old!r}")
+    return tuple(edits), notes
