@@ -2,7 +2,8 @@
  *
  * The store is one append-only log, `{prefix}log`, which never shrinks. Every call locks it with
  * flock, and fsyncs it before the reply. A torn line is cut off by the next call, or skipped
- * because of its CRC.
+ * because of its CRC. A removal is logged even if it finds nothing, because an earlier removal may
+ * come from a process that died before its fsync.
  *
  * Values are kept as the text that came in. The suite always writes a value in the same way, in
  * ASCII without raw control characters, so texts can be compared as bytes. A line of the log has
@@ -359,17 +360,18 @@ static int remove_dead_tasks(Store *s, Text request, Buffer *line, Buffer *out) 
     List seen = {0};
     Text ids = member(request, "task_ids"), id;
     for (const char *at = ids.at + 1; (id = item(&at)).size;) {
-        if (has(&seen, id) || !has(&s->dead, id)) continue;
+        if (has(&seen, id)) continue;
         add(&seen, (Record){id, id, id});
         put_word(line, "\t"), put_text(line, id);
-        found++;
+        found += has(&s->dead, id);
     }
+    int is_empty = !seen.size;
     while (seen.size) drop(&seen, seen.at[0].id);
     free(seen.at);
     char count[20];
     sprintf(count, "%d", found);
     put_word(out, count);
-    return !found || append(s, line);
+    return is_empty || append(s, line);
 }
 
 /* Execute a call on a store that is locked and up to date. */
@@ -380,7 +382,7 @@ static int call(Store *s, Text verb, Text request, Buffer *out) {
     if (is(verb, "\"add_task\"")) well = add_task(s, request, &line, out);
     else if (is(verb, "\"remove_task\"")) {
         put_word(&line, "R\t"), put_text(&line, id), put_word(out, "null");
-        well = !has(&s->tasks, id) || append(s, &line);
+        well = append(s, &line);
     } else if (is(verb, "\"pending_tasks\"")) list_pending(s, out);
     else if (is(verb, "\"add_dead_task\"")) well = add_dead_task(s, request, &line, out);
     else if (is(verb, "\"list_dead_tasks\"")) {

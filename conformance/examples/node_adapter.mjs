@@ -3,7 +3,8 @@
 // The store is one append-only log, `{prefix}log`, which never shrinks. Each change is one line
 // with a CRC and JSON, and is fsynced before the reply. A torn line is cut off when the log is
 // opened, or skipped because of its CRC. Node has no flock, so the store does not declare
-// `multi_process`.
+// `multi_process`. A removal is logged even if it finds nothing, because an earlier removal may
+// come from a process that died before its fsync.
 
 import crypto from "node:crypto";
 import fs from "node:fs";
@@ -98,7 +99,7 @@ class Store {
   }
 
   remove_task({ task_id }) {
-    if (this.tasks.has(task_id)) this.append(["remove", task_id]);
+    this.append(["remove", task_id]);
     return null;
   }
 
@@ -127,7 +128,7 @@ class Store {
   remove_dead_tasks({ task_ids }) {
     const wanted = new Set(task_ids);
     const found = new Set(this.dead.map((it) => it.task_id).filter((it) => wanted.has(it)));
-    if (found.size) this.append(["remove-dead", [...found]]);
+    this.append(["remove-dead", task_ids]);
     return found.size;
   }
 

@@ -3,6 +3,8 @@
 # The store is one append-only log, `{prefix}log`, which never shrinks. Every call locks it with
 # flock, so any number of processes may use it. Each change is one line with a CRC and JSON, and is
 # fsynced before the reply. A torn line is cut off by the next call, or skipped because of its CRC.
+# A removal is logged even if it finds nothing, because an earlier removal may come from a process
+# that died before its fsync.
 
 require "fileutils"
 require "json"
@@ -68,7 +70,7 @@ class Store
     above = File.dirname(directory)
     make_directory(above) unless File.exist?(above)
     FileUtils.mkdir_p(directory)
-    sync_directory(above) # where it was there, too: who made it may have died before this
+    sync_directory(above) # Even if it existed, its creator may have died before this fsync.
   end
 
   def sync_directory(directory)
@@ -79,7 +81,7 @@ class Store
     @file.seek(@seen)
     bytes = @file.read
     whole = (bytes.rindex("\n") || -1) + 1
-    @file.truncate(@seen + whole) if whole < bytes.bytesize # somebody was killed in the middle
+    @file.truncate(@seen + whole) if whole < bytes.bytesize # A writer was killed in the middle.
     bytes[0, whole].each_line do |line|
       change = line[9...-1] || ""
       next unless line.start_with?(format("%08x ", Zlib.crc32(change)))
@@ -115,7 +117,7 @@ class Store
   end
 
   def remove_task(message)
-    append(["remove", message["task_id"]]) if @tasks.key?(message["task_id"])
+    append(["remove", message["task_id"]])
     nil
   end
 
@@ -143,7 +145,7 @@ class Store
 
   def remove_dead_tasks(message)
     found = @dead.map { |it| it["task_id"] } & message["task_ids"]
-    append(["remove-dead", found]) unless found.empty?
+    append(["remove-dead", message["task_ids"]])
     found.size
   end
 

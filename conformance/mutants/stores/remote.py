@@ -160,10 +160,10 @@ class RemoteStore:
         state = self.begin()
         try:
             result = change(state)
-        except BaseException:
+            self.commit(state)
+        except BaseException:  # A value that JSON rejects must end the transaction too.
             self.drop()
             raise
-        self.commit(state)
         return result
 
     # --- calls --------------------------------------------------------------------------------
