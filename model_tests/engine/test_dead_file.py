@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import stat
+import tracemalloc
 from pathlib import Path
 
 import pytest
@@ -237,6 +238,26 @@ def test_an_orphan_temporary_file_is_not_read_and_never_reused(store: Store) -> 
     assert os.fstat(orphan.fileno()).st_nlink == 0 and orphan.read() == seal(b"orphan") * 3
     orphan.close()
     assert store.dead() == [] and store.stats()["dead_temporary_files_removed"] == 1
+
+
+def test_no_call_needs_memory_for_the_whole_file(store: Store) -> None:
+    """This holds for a large store, and for a long tail of zeros after it (D12, D16, D28)."""
+    store.add_dead("t0000", "x" * 10_000)
+    body = store.data_file().read_bytes()[lines.HEADER_BYTES : -1]
+    more = (seal(body.replace(b"t0000", b"t%04d" % n)) for n in range(1, 2000))
+    append_raw(store, b"".join(more))
+    size = store.data_file().stat().st_size
+    os.truncate(store.data_file(), 2 * size)
+    tracemalloc.start()
+    try:
+        assert [it.task_id for it in store.disk.list_dead_tasks(1, 1500)] == ["t1500"]
+        assert store.disk.find_dead_task("t0001") is not None
+        store.add_dead("new")
+        assert store.remove_dead("t0001") == 1
+        _, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak < size / 4
 
 
 def test_a_big_store_is_copied_in_pieces(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+from pathlib import Path
 from typing import Any
 
 from lychgate.backend import AsyncBackend, Backend
@@ -39,3 +40,8 @@ def test_aio_nil() -> None:
     """`aio.Nil` behaves like `Nil`, with coroutines as methods (D2, D4)."""
     nil: AsyncBackend = AioNil(path="p", anything=object())
     check(nil)
+
+
+def test_nil_writes_no_file(tmp_path: Path) -> None:
+    check(Nil(path=tmp_path / "storage"))
+    assert list(tmp_path.iterdir()) == []
