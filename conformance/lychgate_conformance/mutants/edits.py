@@ -108,7 +108,7 @@ def _codes(code: CodeType) -> Iterator[tuple[tuple[str, int], CodeType]]:
 
 def _unwrapped(member: Any) -> Any:
     """Return the plain function behind a property or a decorator."""
-    return inspect.unwrap(member.fget if isinstance(member, property) else member)
+    return inspect.unwrap(getattr(member, "fget", member))
 
 
 def _bindings(statement: ast.stmt, module: ModuleType) -> dict[str, object]:
