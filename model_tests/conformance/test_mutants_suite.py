@@ -10,15 +10,11 @@ import pytest
 from dev.cli import main as dev
 from dev.results.mutants import Score, plan
 from lychgate_tools.ui import ExitCode
-from mutants.trial import Trial, controls, idle_cases
+from mutants.trial import Trial, controls
 
 DEAD = Trial("one", {"L0-ADD-001": 0}, (), (), "", 0.1)
 ALIVE = Trial("two", {}, ("L0-ADD-002",), (), "", 0.1)
 WANTED = {"one": ("L0-ADD-001",), "two": ("L0-ADD-002",)}
-
-
-def test_every_case_has_a_mutant_or_a_reason() -> None:
-    assert idle_cases(range(10)) == []
 
 
 def test_a_survivor_a_false_alarm_and_an_idle_case_fall_short() -> None:

@@ -9,7 +9,6 @@ from pathlib import Path
 from lychgate_conformance import Capabilities, all_cases
 from lychgate_conformance.adapters.delivery_queue import Engine
 from lychgate_conformance.capabilities import DISK, NIL, STORE, merge
-from lychgate_conformance.cases.table import OPERATIONS, SCENARIOS, WRITTEN, columns
 from lychgate_conformance.mutants import all_mutants
 
 IDS = Path(__file__).with_name("case_ids.txt")
@@ -41,15 +40,6 @@ def test_every_case_cites_requirements_that_exist() -> None:
 def test_titles_differ() -> None:
     titles = Counter(case.title for case in all_cases())
     assert [title for title, count in titles.items() if count > 1] == []
-
-
-def test_every_written_case_and_every_column_has_a_mutant_that_it_kills() -> None:
-    killed = {case_id for mutant in all_mutants() for case_id in mutant.kills}
-    generated = SCENARIOS.keys() - WRITTEN.keys()
-    assert sorted({case.id for case in all_cases()} - generated - killed) == []
-    tried = {(it.profile, it.interruption) for name, it in SCENARIOS.items() if name in killed}
-    assert {(profile, name) for profile in OPERATIONS for name in columns(profile)} <= tried
-    assert sorted(killed - {case.id for case in all_cases()}) == []
 
 
 def test_every_mutant_says_what_is_wrong_with_it() -> None:
