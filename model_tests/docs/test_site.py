@@ -15,7 +15,7 @@ from conformance.browser import Browser
 from dev.chapters import evidence
 from dev.chapters.chapter import Chapter, chapters, switches
 from dev.cli import main as dev
-from dev.site.build import LEFT_OUT, slug
+from dev.site.build import slug
 from dev.site.links import broken
 from lychgate_tools.ui import ExitCode
 
@@ -33,11 +33,8 @@ def test_every_page_is_there_and_in_the_navigation(site: Path) -> None:
     """The site has a page for each page of docs/, and none of its links is broken."""
     index = (site / "index.html").read_text(encoding="utf-8")
     for page in (ROOT / "docs").glob("*.md"):
-        if page.name in LEFT_OUT:
-            assert not (site / f"{page.stem}.html").exists()
-            continue
-        assert (site / f"{page.stem}.html").is_file()
-        assert f'<li><a href="{page.stem}.html">' in index, page.name
+        name = "docs" if page.stem == "README" else page.stem
+        assert f'<li><a href="{name}.html">' in index, page.name
     assert broken(site) == []
 
 

@@ -26,7 +26,7 @@ class ConfigError(LychgateError, ValueError):
 
 
 class UnsupportedPlatform(LychgateError):
-    """The system lacks `flock` or the fsync of directories. Use Linux, macOS or a BSD (F1)."""
+    """The system lacks `flock` or the fsync of directories. Use Linux (F1)."""
 
 
 class ClosedError(LychgateError):

@@ -34,7 +34,7 @@ try:
     import fcntl
 except ImportError as error:  # This system has no flock.
     raise UnsupportedPlatform(
-        "lychgate needs flock and directory fsync; run it on Linux, macOS or a BSD"
+        "lychgate needs flock and directory fsync; run it on Linux"
     ) from error
 
 _FLAGS = {

@@ -36,53 +36,8 @@ from lychgate_tools.page import draw
 from lychgate_tools.page.lessons.lesson import LESSONS
 
 _CHAPTERS = "How it works"
-_ORDER = (
-    (_CHAPTERS, ("how-it-works", *(chapter.name for chapter in chapters()))),
-    (
-        "Learn",
-        (
-            "lessons",
-            "json-store",
-            "first-counterexample",
-            "crash",
-            "crash-handbook",
-            "lecture",
-        ),
-    ),
-    (
-        "Do",
-        (
-            "quickstart",
-            "guide",
-            "recipes",
-            "databases",
-            "delivery-queue",
-            "operator",
-            "backends",
-            "review",
-        ),
-    ),
-    (
-        "Look up",
-        (
-            "guarantees",
-            "commands",
-            "formats",
-            "protocol",
-            "steps",
-            "glossary",
-        ),
-    ),
-    (
-        "Understand",
-        ("spec-tour", "file-system-spec", "testing", "decisions"),
-    ),
-    ("Evidence", ("crash-results", "results", "litmus", "performance")),
-)
-"""The navigation has these groups. A page that none of them names goes into the group More."""
-
-LEFT_OUT = {"requirements.md"}
-"""These pages are for maintainers, and a test checks them."""
+_LESSONS = "Lessons"
+_INDEX = "docs/README.md"
 
 _SEARCHED = {"results": 2, "litmus": 1}
 """The search knows only the first N sections of these long lists, or it would find little else."""
@@ -90,14 +45,15 @@ _SEARCHED = {"results": 2, "litmus": 1}
 
 def site(root: Path) -> dict[str, bytes]:
     """Return every file of the site by its name."""
-    names = sorted(it.name for it in (root / "docs").glob("*.md") if it.name not in LEFT_OUT)
+    names = sorted(it.name for it in (root / "docs").glob("*.md"))
     sources = ["README.md", f"{markdown.FOLDER}/README.md", *(f"docs/{name}" for name in names)]
     chapter_of = {f"{markdown.FOLDER}/{chapter.name}.md": chapter for chapter in chapters()}
     shown = _Linked(root, {source: _name_of(source) for source in [*sources, *chapter_of]})
     first, *pages = [_page(it, (root / it).read_text(encoding="utf-8"), shown) for it in sources]
     pages += [_chapter(source, chapter, shown) for source, chapter in chapter_of.items()]
     listed, lessons = learn.lessons(), learn.lesson_pages()
-    groups = _groups([*pages, listed, learn.guarantees(root / "docs" / "litmus.md")])
+    teaching = [listed, learn.guarantees(root / "docs" / "litmus.md")]
+    groups = _groups((root / _INDEX).read_text(encoding="utf-8"), pages, teaching)
     ordered = [first, *(page for _, members in groups for page in members)]
     found = {
         page.name: _document(page.title, _navigation(groups, page), _article(page, ordered), "")
@@ -255,19 +211,27 @@ See what ext4, XFS and Btrfs guarantee.</a></p>"""
 """The first page begins with these links, most of which lead to pages that only the site has."""
 
 
-def _groups(pages: Sequence[Page]) -> list[Group]:
-    by_stem = {PurePosixPath(page.name).stem: page for page in pages}
+def _groups(index: str, pages: Sequence[Page], teaching: Sequence[Page]) -> list[Group]:
+    """Return the navigation: the chapters, the lessons, and then the sections of docs/README.md.
+
+    A page that the index does not list goes into the last group, with the index itself.
+    """
     found = [
-        (title, [by_stem.pop(stem) for stem in stems if stem in by_stem]) for title, stems in _ORDER
+        (_CHAPTERS, [page for page in pages if page.source.startswith(markdown.FOLDER)]),
+        (_LESSONS, list(teaching)),
     ]
-    return [group for group in [*found, ("More", list(by_stem.values()))] if group[1]]
+    left = {page.source: page for page in pages if page not in found[0][1]}
+    for section in index.split("\n## ")[1:]:
+        linked = (f"docs/{name}" for name in re.findall(r"\]\((.+?)\)", section))
+        found.append((section.partition("\n")[0], [left.pop(it) for it in linked if it in left]))
+    return [*found, ("More", list(left.values()))]
 
 
 def _navigation(groups: Sequence[Group], here: Page | None, up: str = "") -> str:
     lines = [f'<p><a href="{up}index.html">Start here</a></p>']
     for title, members in groups:
         lines.append(f"<h2>{escape(title)}</h2>\n<ul>")
-        if title == "Learn":
+        if title == _LESSONS:
             lines.append(f'<li><a href="{up}{FRONT_DOOR}">Can you save a file?</a></li>')
         for page in members:
             current = ' aria-current="page"' if page is here else ""

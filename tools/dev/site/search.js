@@ -2,7 +2,7 @@
 // them. A hit in a title counts more, and a chapter or a lesson counts more than a reference page.
 (() => {
   const LIMIT = 20, CONTEXT = 60;
-  const LEARN = /^([1-6]-|how-it-works|lesson|save-a-file|guarantees|json-store)/;
+  const LEARN = /^([1-6]-|how-it-works|lesson|save-a-file|guarantees)/;
   const STOP = new Set(("a an and are be can do does for has have how i if in is it my need needs of on or"
     + " should that the there this to was what when where which why will with you your").split(" "));
   const form = document.querySelector("form[role=search]");
