@@ -14,11 +14,11 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from lychgate_conformance.blackbox.strace import strace_path
 from lychgate_conformance.cases.table import SCENARIOS, WRITTEN
 from lychgate_conformance.harness.case import all_cases
 from lychgate_conformance.harness.target import Target, load_command, load_target
 from lychgate_conformance.mutants import Mutant, every_mutant
+from lychgate_conformance.powercut.strace import strace_path
 from lychgate_conformance.runner.options import Options
 from lychgate_conformance.runner.result import Result
 from lychgate_conformance.runner.run import run

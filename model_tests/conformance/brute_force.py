@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from itertools import chain, combinations
 
-from lychgate_conformance.crash.micro_ops import (
+from lychgate_conformance.powercut.micro_ops import (
     ROOT,
     EntryAdd,
     EntryDrop,
@@ -19,7 +19,7 @@ from lychgate_conformance.crash.micro_ops import (
     Sync,
     UnitWrite,
 )
-from lychgate_conformance.crash.state import Content, CrashState, crash_state_of, groups_of
+from lychgate_conformance.powercut.state import Content, CrashState, crash_state_of, groups_of
 
 Persistable = UnitWrite | SizeSet | EntryAdd | EntryDrop | Rename
 

@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 
 from examples import EXAMPLES
-from lychgate_conformance.adapters import HOME
-from lychgate_conformance.protocol.session import Command
+from lychgate_conformance.adapter import HOME
+from lychgate_conformance.adapter.session import Command
 
-STORE = "lychgate_conformance.adapters.sqlite_store:Wal"
+STORE = "lychgate_conformance.backends.sqlite_store:Wal"
 LANGUAGES = ("python", "node", "ruby", "c")
 
 _PROGRAMS = {"node": "node", "ruby": "ruby", "c": "cc"}

@@ -12,10 +12,10 @@ import pytest
 from conformance.languages import LANGUAGES, STORE, adapter, python_adapter
 from examples import EXAMPLES
 from lychgate_conformance import Options, Report, Verdict, all_cases, load_target, run
-from lychgate_conformance.adapters import sqlite_store
+from lychgate_conformance.adapter.session import Command
+from lychgate_conformance.backends import sqlite_store
 from lychgate_conformance.cases.support import faults
 from lychgate_conformance.harness.target import load_command
-from lychgate_conformance.protocol.session import Command
 from lychgate_conformance.runner.smoke import smoke
 
 QUIET = (Verdict.PASS, Verdict.NOT_SUPPORTED)
@@ -110,7 +110,7 @@ def test_the_engine_over_stdio() -> None:
         *("L1-OWN-002", "L1-OWN-007", "L1-THR-001", "L1-THR-004", "L1-MEM-001", "L1-RACE-009"),
         *("L1-FORK-002", "L1-FORK-004", "L1-FORK-005", "L1-FORK-006", "L1-FORK-007"),
     )
-    worker = python_adapter("lychgate_conformance.adapters.disk_worker:Disk", *DISK)
+    worker = python_adapter("lychgate_conformance.backends.disk_worker:Disk", *DISK)
     report = run(load_command(worker), Options(case_ids=ids))
     assert trouble(report) == []
     assert all(it.verdict is Verdict.PASS for it in report.results)
@@ -144,7 +144,7 @@ def test_a_bug_of_a_backend_shows_over_stdio_as_well(spec: str) -> None:
 @pytest.mark.slow
 def test_example_in_python_tolerates_a_failed_fsync() -> None:
     """This includes the fsync of the parent directory, and those of the switch to WAL mode (F2)."""
-    target = load_target("lychgate_conformance.adapters.sqlite_store:Wal")
+    target = load_target("lychgate_conformance.backends.sqlite_store:Wal")
     assert trouble(run(target, Options(case_ids=("L4-SYNC-002",)))) == []
 
 

@@ -14,10 +14,10 @@ from pathlib import Path
 import pytest
 
 from lychgate_conformance import Options, Verdict, run
+from lychgate_conformance.adapter import pipes
+from lychgate_conformance.adapter.adapter_errors import FINDINGS, ProtocolError
+from lychgate_conformance.adapter.session import Command, Session
 from lychgate_conformance.harness.target import load_command
-from lychgate_conformance.protocol import pipes
-from lychgate_conformance.protocol.adapter_errors import FINDINGS, ProtocolError
-from lychgate_conformance.protocol.session import Command, Session
 from lychgate_conformance.runner.smoke import smoke
 from lychgate_tools.cli import main
 

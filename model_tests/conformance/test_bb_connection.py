@@ -16,19 +16,20 @@ from unittest.mock import Mock
 import pytest
 
 from lychgate_conformance import Options, Verdict, load_target, run
-from lychgate_conformance.blackbox import scope, syscalls
+from lychgate_conformance.blackbox import scope
 from lychgate_conformance.blackbox.errnos import errnos_of
 from lychgate_conformance.blackbox.faults import Site, failing
 from lychgate_conformance.blackbox.injector import Strike, disconnect
 from lychgate_conformance.blackbox.ptrace import on_connection, taken
 from lychgate_conformance.blackbox.scope import CONNECTION, blind, unseen
-from lychgate_conformance.blackbox.strace import Syscall, parse, strace_path
 from lychgate_conformance.capabilities import Capabilities
+from lychgate_conformance.powercut import syscalls
+from lychgate_conformance.powercut.strace import Syscall, parse, strace_path
 from lychgate_conformance.verdict import NotMeasured, NotSupported
 from mutants.stores.remote import RemoteStore
 
 REMOTE = "mutants.stores.remote:RemoteStore"
-EXAMPLE = "lychgate_conformance.adapters.sqlite_store:Wal"
+EXAMPLE = "lychgate_conformance.backends.sqlite_store:Wal"
 needs_sockets = pytest.mark.skipif(blind() != "", reason=blind())
 needs_strace = pytest.mark.skipif(
     strace_path() is None, reason="strace is not installed: apt install strace"

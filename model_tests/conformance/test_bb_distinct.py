@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from lychgate_conformance import Options, load_target, run
-from lychgate_conformance.blackbox.strace import strace_path
+from lychgate_conformance.powercut.strace import strace_path
 from lychgate_conformance.runner.report import as_text
 from lychgate_conformance.runner.result import Result
 from lychgate_conformance.runner.summary import bugs_of, summary_of

@@ -11,20 +11,20 @@ from pathlib import Path
 
 import pytest
 
-from lychgate_conformance.adapters import HOME
-from lychgate_conformance.blackbox import strace
+from lychgate_conformance.adapter import HOME
+from lychgate_conformance.adapter.session import Command
 from lychgate_conformance.blackbox.causes import diagnose
 from lychgate_conformance.blackbox.examination import Bounds, CrashFailure
 from lychgate_conformance.blackbox.explain import crash_state_lines, explain
 from lychgate_conformance.blackbox.explorer import Explorer
 from lychgate_conformance.blackbox.kill_runner import KillRunner
 from lychgate_conformance.blackbox.script import Script
-from lychgate_conformance.blackbox.strace import strace_path
 from lychgate_conformance.blackbox.strace_adapter import need_strace
 from lychgate_conformance.blackbox.successor import crashes_after_kills
-from lychgate_conformance.crash.state import crash_state_of
 from lychgate_conformance.harness.target import Target, load_command, load_target
-from lychgate_conformance.protocol.session import Command
+from lychgate_conformance.powercut import strace
+from lychgate_conformance.powercut.state import crash_state_of
+from lychgate_conformance.powercut.strace import strace_path
 from lychgate_conformance.verdict import Failed, NotMeasured
 
 pytestmark = pytest.mark.skipif(
@@ -33,7 +33,7 @@ pytestmark = pytest.mark.skipif(
 
 SMALL = Bounds(states_max=250)
 DURABLE = "lychgate_conformance.mutants.stores.durable:Durable"
-SQLITE = "lychgate_conformance.adapters.sqlite_store"
+SQLITE = "lychgate_conformance.backends.sqlite_store"
 Explorers = Callable[[Target], Explorer]
 
 

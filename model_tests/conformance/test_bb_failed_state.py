@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 
 from lychgate_conformance import Options, Verdict, load_target, run
+from lychgate_conformance.adapter.schema import load
 from lychgate_conformance.blackbox.failed_state import crash_state_from
-from lychgate_conformance.blackbox.strace import strace_path
-from lychgate_conformance.crash.state import DIRECTORY, Symlink, crash_state_of
-from lychgate_conformance.protocol.schema import load
+from lychgate_conformance.powercut.state import DIRECTORY, Symlink, crash_state_of
+from lychgate_conformance.powercut.strace import strace_path
 from lychgate_conformance.runner.report import as_json
 from lychgate_tools.cli import main
 

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from lychgate_conformance.adapter.host import HostPool
 from lychgate_conformance.blackbox.dialect import parse_words
 from lychgate_conformance.blackbox.errnos import FAILING, STAYING, errnos_of
 from lychgate_conformance.blackbox.examination import Bounds
@@ -22,12 +23,11 @@ from lychgate_conformance.blackbox.faults import Fault, Limit, Site, failing, or
 from lychgate_conformance.blackbox.injector import Strike
 from lychgate_conformance.blackbox.scope import blind
 from lychgate_conformance.blackbox.script import Answered, Script, TaskScriptHistory
-from lychgate_conformance.blackbox.strace import Syscall, strace_path
-from lychgate_conformance.blackbox.strace_attach import family
 from lychgate_conformance.capabilities import Capabilities
 from lychgate_conformance.harness.context import CaseClock
 from lychgate_conformance.harness.target import load_target
-from lychgate_conformance.protocol.host import HostPool
+from lychgate_conformance.powercut.strace import Syscall, strace_path
+from lychgate_conformance.powercut.strace_attach import family
 from lychgate_conformance.runner.run import StopRule
 from mutants.stores.remote import RemoteStore
 

@@ -13,11 +13,11 @@ from pathlib import Path
 import pytest
 
 from lychgate_conformance import Options, Verdict, load_target, run
-from lychgate_conformance.blackbox import syscalls
 from lychgate_conformance.blackbox.pause import ANSWER, Tracer
 from lychgate_conformance.blackbox.schedule import Schedule
 from lychgate_conformance.blackbox.schedule_runner import ScheduleRunner
 from lychgate_conformance.harness.target import Target, load_command
+from lychgate_conformance.powercut import syscalls
 from lychgate_conformance.verdict import NotMeasured
 from mutants import LANGUAGES
 

@@ -14,22 +14,22 @@ from pathlib import Path
 
 import pytest
 
-from lychgate_conformance.blackbox import strace
-from lychgate_conformance.blackbox.calls import RAW, RECORDED
-from lychgate_conformance.blackbox.effects import NotUnderstood
-from lychgate_conformance.blackbox.recording import (
+from lychgate_conformance.powercut import strace
+from lychgate_conformance.powercut.calls import RAW, RECORDED
+from lychgate_conformance.powercut.effects import NotUnderstood
+from lychgate_conformance.powercut.micro_ops import EntryAdd, Scope, Sync, UnitWrite
+from lychgate_conformance.powercut.models import find_model
+from lychgate_conformance.powercut.recording import (
     Recording,
     Unexplained,
     read_trace,
     record,
     snapshot,
 )
-from lychgate_conformance.blackbox.strace import RecordingError, parse
-from lychgate_conformance.crash.micro_ops import EntryAdd, Scope, Sync, UnitWrite
-from lychgate_conformance.crash.models import find_model
-from lychgate_conformance.crash.replay import Cut, Replayer
-from lychgate_conformance.crash.state import Symlink, crash_state_of
-from lychgate_conformance.crash.timeline import Timeline
+from lychgate_conformance.powercut.replay import Cut, Replayer
+from lychgate_conformance.powercut.state import Symlink, crash_state_of
+from lychgate_conformance.powercut.strace import RecordingError, parse
+from lychgate_conformance.powercut.timeline import Timeline
 
 pytestmark = pytest.mark.skipif(
     strace.strace_path() is None, reason="strace is not installed: apt install strace"

@@ -6,6 +6,8 @@ from dataclasses import replace
 
 import pytest
 
+from lychgate_conformance.adapter.shape import OPTIONAL, REQUIRED
+from lychgate_conformance.adapter.wire import Json
 from lychgate_conformance.blackbox.dialect import call_of, fitted, parse_words
 from lychgate_conformance.blackbox.script import (
     Answered,
@@ -16,8 +18,6 @@ from lychgate_conformance.blackbox.script import (
 )
 from lychgate_conformance.capabilities import DISK
 from lychgate_conformance.oracle.after_crash import View
-from lychgate_conformance.protocol.shape import OPTIONAL, REQUIRED
-from lychgate_conformance.protocol.wire import Json
 from lychgate_conformance.verdict import NotSupported
 
 OK = {"ok": None}

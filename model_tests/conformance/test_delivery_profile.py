@@ -12,16 +12,16 @@ import pytest
 from conformance.languages import python_adapter
 from examples import EXAMPLES
 from lychgate_conformance import Options, Report, Verdict, all_cases, load_target, run
-from lychgate_conformance.blackbox.strace import strace_path
+from lychgate_conformance.adapter.session import Command
 from lychgate_conformance.harness.target import load_command
 from lychgate_conformance.mutants import find_mutant
-from lychgate_conformance.protocol.session import Command
+from lychgate_conformance.powercut.strace import strace_path
 from lychgate_conformance.runner.result import Result
 from lychgate_conformance.runner.smoke import smoke
 from lychgate_tools.cli import main
 from mutants import QUEUES
 
-ENGINE = "lychgate_conformance.adapters.delivery_queue:Engine"
+ENGINE = "lychgate_conformance.backends.delivery_queue:Engine"
 QUIET = (Verdict.PASS, Verdict.NOT_SUPPORTED)
 FEW = (
     *("L0-QPUT-001", "L0-QCLAIM-003", "L0-QEND-005", "L0-QEND-007", "L0-QSEQ-002"),

@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 
 from lychgate_conformance import Options, Verdict, load_target
+from lychgate_conformance.adapter.host import HostPool, ProcessHost
+from lychgate_conformance.adapter.wire import Opaque, RawValue, Strange, decode, encode
 from lychgate_conformance.harness.case import Case
 from lychgate_conformance.harness.context import CaseClock, Context
 from lychgate_conformance.harness.store import CallError, StoreCall, open_request
 from lychgate_conformance.mutants.stores.control import Control
-from lychgate_conformance.protocol.host import HostPool, ProcessHost
-from lychgate_conformance.protocol.wire import Opaque, RawValue, Strange, decode, encode
 from lychgate_conformance.runner.case_runner import CaseRunner
 from lychgate_conformance.verdict import ExitCode, exit_code
 

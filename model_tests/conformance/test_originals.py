@@ -11,7 +11,7 @@ import re
 import pytest
 
 from lychgate_conformance import Options, Verdict, load_target, run
-from lychgate_conformance.blackbox.strace import strace_path
+from lychgate_conformance.powercut.strace import strace_path
 from lychgate_conformance.runner.summary import bugs_of
 
 pytestmark = [

@@ -9,10 +9,10 @@ from typing import cast
 import pytest
 
 from lychgate_conformance import Options, Report, Verdict, all_cases, load_target, run
-from lychgate_conformance.adapters.plain_store import ServedQueue, mapped
+from lychgate_conformance.adapter.plain_store import ServedQueue, mapped
 from lychgate_conformance.blackbox.examination import Bounds
-from lychgate_conformance.blackbox.strace import strace_path
 from lychgate_conformance.cases.support import crash
+from lychgate_conformance.powercut.strace import strace_path
 
 AREAS = [
     pytest.param(area, marks=[] if area[1] == "0" else [pytest.mark.slow])

@@ -13,13 +13,13 @@ import pytest
 
 from conformance.languages import STORE
 from lychgate_conformance import Options, Verdict, run
-from lychgate_conformance.adapters import HOME
+from lychgate_conformance.adapter import HOME
+from lychgate_conformance.adapter.adapter_errors import FINDINGS
+from lychgate_conformance.adapter.schema import load
+from lychgate_conformance.adapter.session import CODES, Command
 from lychgate_conformance.capabilities import QUEUE as QUEUE_CLAIMS
 from lychgate_conformance.capabilities import STDIO, Capabilities, as_mapping
 from lychgate_conformance.harness.target import load_command
-from lychgate_conformance.protocol.adapter_errors import FINDINGS
-from lychgate_conformance.protocol.schema import load
-from lychgate_conformance.protocol.session import CODES, Command
 from lychgate_conformance.runner.smoke import smoke
 
 PAGE = Path(__file__).parents[2] / "docs" / "protocol.md"

@@ -15,8 +15,8 @@ import pytest
 
 from conformance.languages import STORE, python_adapter
 from lychgate_conformance import Options, Report, Verdict, load_target, run
+from lychgate_conformance.adapter.schema import load
 from lychgate_conformance.harness.target import load_command
-from lychgate_conformance.protocol.schema import load
 from lychgate_conformance.runner.html import as_html
 from lychgate_conformance.runner.junit import as_junit
 from lychgate_conformance.runner.options import select

@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 
-from lychgate_conformance.adapters.python_adapter import METHODS
+from lychgate_conformance.adapter.python_adapter import METHODS
+from lychgate_conformance.adapter.schema import KEYWORDS, NOTES, SCHEMAS, Schema, load
+from lychgate_conformance.adapter.session import CODES
 from lychgate_conformance.capabilities import STORE, capability_names
-from lychgate_conformance.protocol.schema import KEYWORDS, NOTES, SCHEMAS, Schema, load
-from lychgate_conformance.protocol.session import CODES
 
 NAMES = sorted(path.stem for path in SCHEMAS.glob("*.json"))
 PROTOCOL = load("protocol-1")

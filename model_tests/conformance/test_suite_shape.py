@@ -7,7 +7,7 @@ from collections import Counter
 from pathlib import Path
 
 from lychgate_conformance import Capabilities, all_cases
-from lychgate_conformance.adapters.delivery_queue import Engine
+from lychgate_conformance.backends.delivery_queue import Engine
 from lychgate_conformance.capabilities import DISK, NIL, STORE, merge
 from lychgate_conformance.mutants import all_mutants
 

@@ -11,12 +11,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from lychgate_conformance import Options, all_cases, load_target, run
-from lychgate_conformance.adapters.python_adapter import METHODS
+from lychgate_conformance.adapter.python_adapter import METHODS
 from lychgate_conformance.blackbox.examination import Bounds, CrashCounts
 from lychgate_conformance.blackbox.explorer import Explorer
 from lychgate_conformance.blackbox.faults import Fault, ordered
 from lychgate_conformance.blackbox.script import Script
-from lychgate_conformance.blackbox.strace import strace_path
 from lychgate_conformance.cases.support.sampling import evenly
 from lychgate_conformance.cases.support.scenario import words_in
 from lychgate_conformance.cases.table import (
@@ -26,6 +25,7 @@ from lychgate_conformance.cases.table import (
     columns,
     why_not_paired,
 )
+from lychgate_conformance.powercut.strace import strace_path
 
 INTERRUPTIONS = {
     *("kill", "power cut", "error", "short read", "short write"),
@@ -89,7 +89,7 @@ def test_the_first_injected_errors_reach_every_operation(sizes: list[int], seed:
 @pytest.mark.parametrize("boot", [0, 1], ids=["kill", "power cut"])
 def test_a_sample_of_crash_states_uses_its_whole_allowance(boot: int, tmp_path: Path) -> None:
     """SQLite has many moments with identical files, and duplicates must not use up the sample."""
-    target = load_target("lychgate_conformance.adapters.sqlite_store:Rollback")
+    target = load_target("lychgate_conformance.backends.sqlite_store:Rollback")
     explorer = Explorer(target, tmp_path, Bounds())
     try:
         script = Script.of("open task:a dead:a done:a")

@@ -19,7 +19,7 @@ from lychgate.delivery.limits import EMPTY, Fill
 from lychgate.delivery.queue import DeliveryQueue
 from lychgate.delivery.segments import LOCK, parse_segment_name, segment_name
 from lychgate.delivery.state import LiveItem
-from lychgate_conformance.crash.state import crash_state_of
+from lychgate_conformance.powercut.state import crash_state_of
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.machine import Machine
 from lychgate_tools.simulator.stepping import SteppedThread, SteppingFs, SystemCall

@@ -28,7 +28,7 @@ from lychgate.delivery.recovery import Truncation
 from lychgate.delivery.results import ItemView
 from lychgate.delivery.segments import segment_name
 from lychgate.disk.os_fs import ResolvingFs
-from lychgate_conformance.crash.state import cached_state, crash_state_of
+from lychgate_conformance.powercut.state import cached_state, crash_state_of
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.machine import Machine
 

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from lychgate.core.lines import seal
 from lychgate.core.wal import Wal
-from lychgate_conformance.crash.state import DIRECTORY, crash_state_of
+from lychgate_conformance.powercut.state import DIRECTORY, crash_state_of
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.machine import Machine
 

@@ -19,7 +19,7 @@ from lychgate.core.lines import seal
 from lychgate.core.lock import clean_flag
 from lychgate.disk import search
 from lychgate.records import TRACEBACK_TEXT_MAX
-from lychgate_conformance.crash.state import DIRECTORY, crash_state_of
+from lychgate_conformance.powercut.state import DIRECTORY, crash_state_of
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.machine import Machine
 from lychgate_tools.simulator.starts import open_disk

@@ -26,7 +26,7 @@ import pytest
 from lychgate import Disk, StorageError
 from lychgate.core.lines import seal
 from lychgate.disk.names import dead_data_name, wal_name
-from lychgate_conformance.adapters import disk_worker
+from lychgate_conformance.backends import disk_worker
 
 pytestmark = pytest.mark.slow
 
@@ -50,7 +50,7 @@ with Disk(sys.argv[1]) as store:
 WORK = """
 import json, sys
 from lychgate import Disk
-from lychgate_conformance.adapters import disk_worker
+from lychgate_conformance.backends import disk_worker
 kind, path = sys.argv[1:]
 if kind == "open":
     store = disk_worker.Disk(path)

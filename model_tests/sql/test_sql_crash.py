@@ -12,8 +12,8 @@ import pytest
 from lychgate_conformance.blackbox.examination import Bounds
 from lychgate_conformance.blackbox.explorer import Explorer
 from lychgate_conformance.blackbox.script import Script
-from lychgate_conformance.blackbox.strace import strace_path
 from lychgate_conformance.harness.target import load_target
+from lychgate_conformance.powercut.strace import strace_path
 
 pytestmark = pytest.mark.skipif(
     strace_path() is None, reason="strace is not installed: apt install strace"

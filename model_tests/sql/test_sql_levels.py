@@ -23,7 +23,7 @@ from lychgate_conformance.blackbox.fault_runner import FaultRunner
 from lychgate_conformance.blackbox.fault_verdict import judge
 from lychgate_conformance.blackbox.faults import failing
 from lychgate_conformance.blackbox.script import Script
-from lychgate_conformance.blackbox.strace import strace_path
+from lychgate_conformance.powercut.strace import strace_path
 from lychgate_tools.cli import main
 from lychgate_tools.sql_server import SERVERS, SqlServer
 

@@ -13,7 +13,7 @@ from hypothesis import given, settings
 
 from lychgate.core.fs import Fs, OpenMode
 from lychgate.disk.os_fs import OsFs
-from lychgate_conformance.crash.state import (
+from lychgate_conformance.powercut.state import (
     DIRECTORY,
     Content,
     Symlink,

@@ -13,7 +13,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from lychgate_conformance.crash.models import PORTABLE, VERDICT_MODELS
+from lychgate_conformance.powercut.models import PORTABLE, VERDICT_MODELS
 from lychgate_conformance.program.checked import RECOVERIES, STATES, judge_by
 from lychgate_conformance.program.checker import CommandChecker
 from lychgate_conformance.program.findings import CrashVerdict, finding_lines

@@ -29,7 +29,7 @@ from unittest import mock
 
 from lychgate.sql.driver import Connection
 from lychgate.sql.options import driver_of
-from lychgate_conformance.adapters.sql_store import RUN, SERVER
+from lychgate_conformance.backends.sql_store import RUN, SERVER
 from lychgate_tools.ui import ExitCode, UserError
 
 _START_S = 60.0

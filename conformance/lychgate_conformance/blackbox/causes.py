@@ -16,8 +16,8 @@ from itertools import islice
 from lychgate_conformance.blackbox.examination import CrashCounts, CrashFailure, Examination
 from lychgate_conformance.blackbox.explain import effect
 from lychgate_conformance.blackbox.scope import role_of
-from lychgate_conformance.crash.fix import Blame, blame, within
-from lychgate_conformance.crash.micro_ops import (
+from lychgate_conformance.powercut.fix import Blame, blame, within
+from lychgate_conformance.powercut.micro_ops import (
     ROOT,
     Ack,
     Change,
@@ -28,9 +28,9 @@ from lychgate_conformance.crash.micro_ops import (
     Scope,
     entry_of,
 )
-from lychgate_conformance.crash.models import FILE_SYSTEMS, PORTABLE
-from lychgate_conformance.crash.replay import Cut
-from lychgate_conformance.crash.timeline import Missing, Timeline, sync_for
+from lychgate_conformance.powercut.models import FILE_SYSTEMS, PORTABLE
+from lychgate_conformance.powercut.replay import Cut
+from lychgate_conformance.powercut.timeline import Missing, Timeline, sync_for
 from lychgate_conformance.verdict import UNREPAIRED, cause_at, same_cause
 
 NO_FLUSH = "a missing flush before the acknowledgement"

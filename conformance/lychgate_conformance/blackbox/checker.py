@@ -28,19 +28,19 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import ClassVar
 
+from lychgate_conformance.adapter.adapter_errors import ProtocolError
+from lychgate_conformance.adapter.host import HostPool, KillableHost
+from lychgate_conformance.adapter.served import ServerPlace
+from lychgate_conformance.adapter.wire import Json
 from lychgate_conformance.blackbox.dialect import call_of, offered, parse_words
 from lychgate_conformance.blackbox.reboot import reboot_words
 from lychgate_conformance.blackbox.script import Script, canonical
-from lychgate_conformance.crash.state import CrashState
 from lychgate_conformance.harness.store import StoreCall, value_of
 from lychgate_conformance.harness.target import Target
 from lychgate_conformance.oracle.after_crash import View
 from lychgate_conformance.oracle.task_history import result_of
 from lychgate_conformance.oracle.tasks import Rules
-from lychgate_conformance.protocol.adapter_errors import ProtocolError
-from lychgate_conformance.protocol.host import HostPool, KillableHost
-from lychgate_conformance.protocol.served import ServerPlace
-from lychgate_conformance.protocol.wire import Json
+from lychgate_conformance.powercut.state import CrashState
 from lychgate_conformance.verdict import BackendDied, Failed, Inconclusive
 
 _AHEAD = 12

@@ -15,6 +15,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from lychgate_conformance.adapter.wire import Json, short
 from lychgate_conformance.blackbox.checker import Checker, Left
 from lychgate_conformance.blackbox.delivery_script import QueueScript, QueueView, seen
 from lychgate_conformance.blackbox.script import Script
@@ -22,7 +23,6 @@ from lychgate_conformance.harness.delivery_queue import LEASE_MS, LeasedItem, it
 from lychgate_conformance.harness.store import CallError, StoreCall
 from lychgate_conformance.harness.target import Target
 from lychgate_conformance.oracle.after_crash import View
-from lychgate_conformance.protocol.wire import Json, short
 from lychgate_conformance.verdict import Failed
 
 _LIMIT_S = 30.0

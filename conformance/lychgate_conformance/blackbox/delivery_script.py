@@ -17,6 +17,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+from lychgate_conformance.adapter.wire import Json, short
 from lychgate_conformance.blackbox.dialect import Word, words_of
 from lychgate_conformance.blackbox.script import STORE, Answered, Script, ScriptHistory
 from lychgate_conformance.capabilities import Capabilities
@@ -32,7 +33,6 @@ from lychgate_conformance.oracle import delivery as oracle
 from lychgate_conformance.oracle.after_crash import View
 from lychgate_conformance.oracle.delivery import QueueCall, QueueState, Span
 from lychgate_conformance.oracle.delivery_history import did_of
-from lychgate_conformance.protocol.wire import Json, short
 from lychgate_conformance.verdict import Failed
 
 KINDS = (

@@ -15,8 +15,8 @@ import time
 from collections.abc import Container, Sequence
 from dataclasses import dataclass
 
+from lychgate_conformance.adapter.wire import ErrorText
 from lychgate_conformance.harness.store import StoreCall
-from lychgate_conformance.protocol.wire import ErrorText
 from lychgate_conformance.verdict import NotSupported
 
 CHANGES = frozenset(("task", "done", "dead", "drop", "put", "ack", "retry", "delay", "quarantine"))

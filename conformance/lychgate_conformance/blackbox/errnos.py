@@ -22,8 +22,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from lychgate_conformance.blackbox.strace import Syscall
-from lychgate_conformance.blackbox.syscalls import RECEIVES, SENDS
+from lychgate_conformance.powercut.strace import Syscall
+from lychgate_conformance.powercut.syscalls import RECEIVES, SENDS
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,15 +15,15 @@ from itertools import islice
 from pathlib import Path
 
 from lychgate_conformance.blackbox.checker import Checker, Left, Reading
-from lychgate_conformance.blackbox.recording import Recording, without_memory
 from lychgate_conformance.blackbox.script import Script, ScriptHistory
-from lychgate_conformance.blackbox.strace import Event
-from lychgate_conformance.crash.listing import Listing, Stage
-from lychgate_conformance.crash.micro_ops import Ack, Recorder, Sync
-from lychgate_conformance.crash.models import MODELS, PORTABLE, Model
-from lychgate_conformance.crash.replay import Cut, Replayer
-from lychgate_conformance.crash.state import CrashState, crash_state_of
-from lychgate_conformance.crash.timeline import Timeline
+from lychgate_conformance.powercut.listing import Listing, Stage
+from lychgate_conformance.powercut.micro_ops import Ack, Recorder, Sync
+from lychgate_conformance.powercut.models import MODELS, PORTABLE, Model
+from lychgate_conformance.powercut.recording import Recording, without_memory
+from lychgate_conformance.powercut.replay import Cut, Replayer
+from lychgate_conformance.powercut.state import CrashState, crash_state_of
+from lychgate_conformance.powercut.strace import Event
+from lychgate_conformance.powercut.timeline import Timeline
 
 _BATCH = 48
 """This many crash states are built before the store reads them."""

@@ -12,15 +12,15 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 
 from lychgate_conformance.blackbox.examination import CrashFailure
-from lychgate_conformance.crash.micro_ops import (
+from lychgate_conformance.powercut.micro_ops import (
     Change,
     EntryDrop,
     Rename,
     SizeSet,
     UnitWrite,
 )
-from lychgate_conformance.crash.replay import Replayer
-from lychgate_conformance.crash.state import CrashState, Symlink
+from lychgate_conformance.powercut.replay import Replayer
+from lychgate_conformance.powercut.state import CrashState, Symlink
 from lychgate_conformance.verdict import HIT_UNDER, effect_of
 
 _LINES_MAX = 12

@@ -15,8 +15,8 @@ from dataclasses import replace
 from itertools import chain, islice, zip_longest
 from pathlib import Path
 
-from lychgate_conformance.blackbox import strace
-from lychgate_conformance.blackbox.calls import RAW, RECORDED
+from lychgate_conformance.adapter.host import HostPool, KillableHost
+from lychgate_conformance.adapter.served import ServerPlace
 from lychgate_conformance.blackbox.checker import Checker
 from lychgate_conformance.blackbox.delivery_checker import checker_for
 from lychgate_conformance.blackbox.dialect import CHANGES, offered
@@ -28,15 +28,15 @@ from lychgate_conformance.blackbox.examination import (
     Recorded,
 )
 from lychgate_conformance.blackbox.reboot import reboot_words
-from lychgate_conformance.blackbox.recording import Recording, read_trace, record, snapshot
 from lychgate_conformance.blackbox.script import Answered, Script, checked, place_acks
-from lychgate_conformance.blackbox.strace import Event
 from lychgate_conformance.blackbox.strace_adapter import Traced
-from lychgate_conformance.crash.micro_ops import DataOp
-from lychgate_conformance.crash.state import CrashState, crash_state_of
 from lychgate_conformance.harness.target import Target
-from lychgate_conformance.protocol.host import HostPool, KillableHost
-from lychgate_conformance.protocol.served import ServerPlace
+from lychgate_conformance.powercut import strace
+from lychgate_conformance.powercut.calls import RAW, RECORDED
+from lychgate_conformance.powercut.micro_ops import DataOp
+from lychgate_conformance.powercut.recording import Recording, read_trace, record, snapshot
+from lychgate_conformance.powercut.state import CrashState, crash_state_of
+from lychgate_conformance.powercut.strace import Event
 from lychgate_conformance.verdict import AdapterError
 
 _CALL_LIMIT_S = 60.0

@@ -9,9 +9,9 @@ from __future__ import annotations
 
 import base64
 
+from lychgate_conformance.adapter.wire import Json
 from lychgate_conformance.blackbox.checker import Checker
-from lychgate_conformance.crash.state import DIRECTORY, Content, CrashState, Symlink
-from lychgate_conformance.protocol.wire import Json
+from lychgate_conformance.powercut.state import DIRECTORY, Content, CrashState, Symlink
 
 BYTES_MAX = 1_000_000
 """A larger crash state is not kept."""

@@ -24,7 +24,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from lychgate_conformance.blackbox.calls import RECORDED
+from lychgate_conformance.adapter.host import HostPool, KillableHost
 from lychgate_conformance.blackbox.checker import Left
 from lychgate_conformance.blackbox.dialect import Word, offered, parse_words
 from lychgate_conformance.blackbox.errnos import FAILING, FAILING_ON_CONNECTIONS
@@ -33,20 +33,20 @@ from lychgate_conformance.blackbox.explorer import Explorer
 from lychgate_conformance.blackbox.fault_session import FaultSession
 from lychgate_conformance.blackbox.faults import Fault, Site, settled, sites, struck
 from lychgate_conformance.blackbox.injector import Injector, in_trace
-from lychgate_conformance.blackbox.recording import (
+from lychgate_conformance.blackbox.scope import CONNECTION, About, below, unseen
+from lychgate_conformance.blackbox.script import Answered, Script, checked, place_acks
+from lychgate_conformance.powercut.calls import RECORDED
+from lychgate_conformance.powercut.micro_ops import Recorder
+from lychgate_conformance.powercut.recording import (
     Recording,
     Unexplained,
     read_trace,
     record,
     snapshot,
 )
-from lychgate_conformance.blackbox.scope import CONNECTION, About, below, unseen
-from lychgate_conformance.blackbox.script import Answered, Script, checked, place_acks
-from lychgate_conformance.blackbox.strace import Event, RecordingError, Syscall
-from lychgate_conformance.blackbox.strace_attach import Attached, family
-from lychgate_conformance.crash.micro_ops import Recorder
-from lychgate_conformance.crash.state import CrashState, crash_state_of
-from lychgate_conformance.protocol.host import HostPool, KillableHost
+from lychgate_conformance.powercut.state import CrashState, crash_state_of
+from lychgate_conformance.powercut.strace import Event, RecordingError, Syscall
+from lychgate_conformance.powercut.strace_attach import Attached, family
 from lychgate_conformance.verdict import THROUGH, Failed, Inconclusive, NotMeasured
 
 OTHER = parse_words("2/open 2/dead:other 2/task:other 2/list 2/close")

@@ -10,13 +10,13 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from lychgate_conformance.adapter.adapter_errors import ProtocolError
+from lychgate_conformance.adapter.host import KillableHost
 from lychgate_conformance.blackbox.dialect import Word, offered
 from lychgate_conformance.blackbox.explorer import Explorer
 from lychgate_conformance.blackbox.faults import Fault
 from lychgate_conformance.blackbox.script import Answered, Script
-from lychgate_conformance.crash.state import CrashState
-from lychgate_conformance.protocol.adapter_errors import ProtocolError
-from lychgate_conformance.protocol.host import KillableHost
+from lychgate_conformance.powercut.state import CrashState
 from lychgate_conformance.verdict import BackendDied, Inconclusive
 
 

@@ -21,16 +21,16 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from lychgate_conformance.adapter.wire import Json
 from lychgate_conformance.blackbox.checker import Reading
 from lychgate_conformance.blackbox.examination import CrashFailure, Examination
 from lychgate_conformance.blackbox.explain import crash_state_lines, explain, problem
 from lychgate_conformance.blackbox.explorer import Explorer
 from lychgate_conformance.blackbox.fault_runner import Faulted, Setup
 from lychgate_conformance.blackbox.script import Answered, ScriptHistory
-from lychgate_conformance.crash.fix import file_systems
-from lychgate_conformance.crash.models import PORTABLE
 from lychgate_conformance.oracle.tasks import TooMany
-from lychgate_conformance.protocol.wire import Json
+from lychgate_conformance.powercut.fix import file_systems
+from lychgate_conformance.powercut.models import PORTABLE
 from lychgate_conformance.verdict import THROUGH, Inconclusive, cause_at, effect_of
 
 _NOT_THE_TASK = frozenset(("refused", "bad_option", "unsupported", "Refused", "ConfigError"))

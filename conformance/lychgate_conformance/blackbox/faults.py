@@ -22,14 +22,14 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import chain
 
-from lychgate_conformance.blackbox.calls import MUTATING
-from lychgate_conformance.blackbox.descriptors import MAKERS
 from lychgate_conformance.blackbox.errnos import OPENS, STAYING, errnos_of
 from lychgate_conformance.blackbox.injector import SHORT_READS, Strike
-from lychgate_conformance.blackbox.recording import Recording
 from lychgate_conformance.blackbox.scope import CONNECTION, About
-from lychgate_conformance.blackbox.strace import Event, Syscall, data_of, descriptor_of
-from lychgate_conformance.crash.micro_ops import SizeSet
+from lychgate_conformance.powercut.calls import MUTATING
+from lychgate_conformance.powercut.descriptors import MAKERS
+from lychgate_conformance.powercut.micro_ops import SizeSet
+from lychgate_conformance.powercut.recording import Recording
+from lychgate_conformance.powercut.strace import Event, Syscall, data_of, descriptor_of
 from lychgate_conformance.verdict import FAILED, SHORT_WRITE
 
 DESCRIPTORS = 3

@@ -29,10 +29,10 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from lychgate_conformance.blackbox import syscalls
-from lychgate_conformance.blackbox.listener import AS_USUAL, HeldCall, Listener
 from lychgate_conformance.blackbox.ptrace import duplicate, on_connection, paths, taken
-from lychgate_conformance.blackbox.strace import Event, Syscall
+from lychgate_conformance.powercut import syscalls
+from lychgate_conformance.powercut.listener import AS_USUAL, HeldCall, Listener
+from lychgate_conformance.powercut.strace import Event, Syscall
 from lychgate_conformance.verdict import NotMeasured
 
 _SERVER_S = 0.5

@@ -20,15 +20,15 @@ from collections.abc import Callable, Container, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from lychgate_conformance.blackbox.calls import MUTATING
+from lychgate_conformance.adapter.host import HostPool, KillableHost
 from lychgate_conformance.blackbox.checker import Checker, Left, Reading
 from lychgate_conformance.blackbox.dialect import Word, call_of
 from lychgate_conformance.blackbox.examination import CrashFailure
 from lychgate_conformance.blackbox.pause import ANSWER, Stop, TracedWorkers
-from lychgate_conformance.blackbox.recording import snapshot
 from lychgate_conformance.blackbox.script import Answered, Script, ScriptHistory, checked
 from lychgate_conformance.harness.target import Target
-from lychgate_conformance.protocol.host import HostPool, KillableHost
+from lychgate_conformance.powercut.calls import MUTATING
+from lychgate_conformance.powercut.recording import snapshot
 from lychgate_conformance.verdict import BackendDied
 
 _WARM = 9001

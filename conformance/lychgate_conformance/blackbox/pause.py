@@ -23,12 +23,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from lychgate_conformance.blackbox import syscalls
+from lychgate_conformance.adapter.fork_server import start_helper
+from lychgate_conformance.adapter.host import HostPool, KillableHost
 from lychgate_conformance.blackbox.checker import memory_directory
 from lychgate_conformance.blackbox.ptrace import tree
 from lychgate_conformance.harness.target import Target
-from lychgate_conformance.protocol.fork_server import start_helper
-from lychgate_conformance.protocol.host import HostPool, KillableHost
+from lychgate_conformance.powercut import syscalls
 from lychgate_conformance.verdict import NotMeasured
 
 _PROGRAM = Path(__file__).with_name("ptrace.py")

@@ -19,7 +19,7 @@ from dataclasses import dataclass, field
 
 from lychgate_conformance.blackbox.dialect import Word, parse_words
 from lychgate_conformance.blackbox.pause import ANSWER, Stop
-from lychgate_conformance.crash.state import CrashState
+from lychgate_conformance.powercut.state import CrashState
 
 
 @dataclass(frozen=True, slots=True)

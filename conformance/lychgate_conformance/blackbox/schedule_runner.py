@@ -18,16 +18,16 @@ import time
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from lychgate_conformance.adapter.wire import Json
 from lychgate_conformance.blackbox.dialect import SILENT, Word, call_of, offered, parse_words
 from lychgate_conformance.blackbox.pause import TracedWorkers, waits
-from lychgate_conformance.blackbox.recording import snapshot
 from lychgate_conformance.blackbox.schedule import Played, Schedule
 from lychgate_conformance.blackbox.script import Answered, Script, answer_of
 from lychgate_conformance.harness.store import CallError, StoreCall
 from lychgate_conformance.oracle import tasks as oracle
 from lychgate_conformance.oracle.task_history import operation_of, result_of
 from lychgate_conformance.oracle.tasks import Did, Fate, Rules
-from lychgate_conformance.protocol.wire import Json
+from lychgate_conformance.powercut.recording import snapshot
 from lychgate_conformance.verdict import Failed, Inconclusive
 
 PATIENCE_S = 0.1

@@ -13,8 +13,8 @@ import socket
 from collections.abc import Callable
 
 from lychgate_conformance.blackbox.ptrace import taken
-from lychgate_conformance.blackbox.strace import Syscall, TraceError, descriptor_of, path_of
 from lychgate_conformance.capabilities import Capabilities
+from lychgate_conformance.powercut.strace import Syscall, TraceError, descriptor_of, path_of
 from lychgate_conformance.verdict import CaseEnd, NoConnection, NotMeasured, NotSupported
 
 About = Callable[[Syscall], str | None]

@@ -18,6 +18,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+from lychgate_conformance.adapter.wire import Json
 from lychgate_conformance.blackbox.dialect import Word, call_of, parse_words
 from lychgate_conformance.capabilities import Capabilities
 from lychgate_conformance.harness.store import (
@@ -32,7 +33,6 @@ from lychgate_conformance.oracle import tasks as oracle
 from lychgate_conformance.oracle.after_crash import View, after_host_crash, fits, views
 from lychgate_conformance.oracle.task_history import operation_of, result_of
 from lychgate_conformance.oracle.tasks import Did, Fate, Operation, Rules, StoreState
-from lychgate_conformance.protocol.wire import Json
 from lychgate_conformance.verdict import Failed
 
 STORE = "store"

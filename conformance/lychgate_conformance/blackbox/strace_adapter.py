@@ -12,11 +12,11 @@ import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
-from lychgate_conformance.blackbox import strace
-from lychgate_conformance.blackbox.calls import RAW, RECORDED
-from lychgate_conformance.blackbox.recording import read_trace
-from lychgate_conformance.blackbox.strace import Event
 from lychgate_conformance.harness.target import Target
+from lychgate_conformance.powercut import strace
+from lychgate_conformance.powercut.calls import RAW, RECORDED
+from lychgate_conformance.powercut.recording import read_trace
+from lychgate_conformance.powercut.strace import Event
 from lychgate_conformance.verdict import NotMeasured
 
 

@@ -13,18 +13,18 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 
-from lychgate_conformance.blackbox.calls import RECORDED
 from lychgate_conformance.blackbox.dialect import Word
 from lychgate_conformance.blackbox.examination import Examination, Recorded
 from lychgate_conformance.blackbox.explorer import Explorer
 from lychgate_conformance.blackbox.injector import Injector, Strike
-from lychgate_conformance.blackbox.recording import read_trace
 from lychgate_conformance.blackbox.scope import path_in
 from lychgate_conformance.blackbox.script import Answered, Script, checked, place_acks
-from lychgate_conformance.blackbox.strace import Event, Syscall
 from lychgate_conformance.blackbox.strace_adapter import Traced
-from lychgate_conformance.blackbox.strace_attach import Attached
-from lychgate_conformance.crash.state import crash_state_of
+from lychgate_conformance.powercut.calls import RECORDED
+from lychgate_conformance.powercut.recording import read_trace
+from lychgate_conformance.powercut.state import crash_state_of
+from lychgate_conformance.powercut.strace import Event, Syscall
+from lychgate_conformance.powercut.strace_attach import Attached
 from lychgate_conformance.verdict import BackendDied, NotMeasured
 
 

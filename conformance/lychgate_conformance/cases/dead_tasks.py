@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 
+from lychgate_conformance.adapter.wire import ErrorText, Opaque
 from lychgate_conformance.cases.tasks import JSON_VALUES
 from lychgate_conformance.harness.assertions import (
     expect,
@@ -16,7 +17,6 @@ from lychgate_conformance.harness.assertions import (
 from lychgate_conformance.harness.case import CaseGroup
 from lychgate_conformance.harness.context import Context
 from lychgate_conformance.harness.store import Store
-from lychgate_conformance.protocol.wire import ErrorText, Opaque
 
 case = CaseGroup("stores")
 

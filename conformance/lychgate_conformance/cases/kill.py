@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable
 
+from lychgate_conformance.adapter.wire import ErrorText
 from lychgate_conformance.cases.dead_tasks import fill
 from lychgate_conformance.cases.sequence import random_call
 from lychgate_conformance.cases.support.processes import all_right, dead_calls, kill_within, started
@@ -18,7 +19,6 @@ from lychgate_conformance.harness.case import BATCH_S, CaseGroup
 from lychgate_conformance.harness.context import Context, ProcessWorker
 from lychgate_conformance.harness.store import Store, StoreCall
 from lychgate_conformance.oracle.task_history import History
-from lychgate_conformance.protocol.wire import ErrorText
 
 case = CaseGroup("stores, survives_process_kill")
 

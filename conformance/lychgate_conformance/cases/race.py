@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import fcntl
 
+from lychgate_conformance.adapter.wire import Json
 from lychgate_conformance.cases.dead_tasks import fill
 from lychgate_conformance.cases.files import work
 from lychgate_conformance.cases.sequence import random_call
@@ -25,7 +26,6 @@ from lychgate_conformance.harness.case import CaseGroup
 from lychgate_conformance.harness.context import Context, ProcessWorker
 from lychgate_conformance.harness.store import CallError, Store, StoreCall, value_of
 from lychgate_conformance.oracle.task_history import History
-from lychgate_conformance.protocol.wire import Json
 
 case = CaseGroup("stores, multi_process")
 lock_case = CaseGroup("stores, disk_layout")

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import random
 
+from lychgate_conformance.adapter.wire import ErrorText
 from lychgate_conformance.harness.case import CaseGroup
 from lychgate_conformance.harness.context import Context
 from lychgate_conformance.harness.store import Store, StoreCall
 from lychgate_conformance.oracle.task_history import History
-from lychgate_conformance.protocol.wire import ErrorText
 from lychgate_conformance.verdict import NotSupported
 
 case = CaseGroup("stores, caller_ids, not pending_scope=due_unclaimed")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Mapping
 
+from lychgate_conformance.adapter.wire import Opaque
 from lychgate_conformance.harness.assertions import (
     expect,
     expect_equal,
@@ -15,7 +16,6 @@ from lychgate_conformance.harness.assertions import (
 from lychgate_conformance.harness.case import BATCH_S, CaseGroup
 from lychgate_conformance.harness.context import Context
 from lychgate_conformance.harness.store import Store
-from lychgate_conformance.protocol.wire import Opaque
 
 case = CaseGroup("stores")
 

@@ -10,11 +10,11 @@ from collections.abc import Callable
 from functools import partial
 from typing import TypeVar
 
+from lychgate_conformance.adapter.wire import short
 from lychgate_conformance.harness.assertions import expect, expect_equal, expect_ids, expect_tasks
 from lychgate_conformance.harness.case import CaseGroup
 from lychgate_conformance.harness.context import Context
 from lychgate_conformance.harness.store import CallError, Store
-from lychgate_conformance.protocol.wire import short
 from lychgate_conformance.verdict import Failed
 
 case = CaseGroup("stores")

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 
+from lychgate_conformance.adapter.wire import short
 from lychgate_conformance.harness.store import CallError, Store
-from lychgate_conformance.protocol.wire import short
 from lychgate_conformance.verdict import Failed
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import time
 
-from lychgate_conformance.protocol.resolve import Factory, resolve
+from lychgate_conformance.adapter.resolve import Factory, resolve
 
 _DAY_S = 86_400
 

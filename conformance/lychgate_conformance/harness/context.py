@@ -14,15 +14,15 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
+from lychgate_conformance.adapter.host import Host, HostPool, KillableHost, ProcessHost
+from lychgate_conformance.adapter.wire import Json
 from lychgate_conformance.capabilities import Capabilities
-from lychgate_conformance.crash.models import PORTABLE, Model
 from lychgate_conformance.harness.clock_behind import behind
 from lychgate_conformance.harness.delivery_queue import BEGIN_MS, OpenQueue
 from lychgate_conformance.harness.store import OPTIONS, Store, StoreCall, ok_of, open_request
 from lychgate_conformance.harness.target import Target
 from lychgate_conformance.harness.undisturbed import UndisturbedHost
-from lychgate_conformance.protocol.host import Host, HostPool, KillableHost, ProcessHost
-from lychgate_conformance.protocol.wire import Json
+from lychgate_conformance.powercut.models import PORTABLE, Model
 from lychgate_conformance.verdict import Inconclusive, NotMeasured, NotSupported
 
 _UNTIL_INPUT_ENDS = """

@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from functools import partial
 from types import NoneType
 
+from lychgate_conformance.adapter.wire import Json, decode, short
 from lychgate_conformance.harness.store import Asked, OpenBackend, StoreCall, field_of, value_of
-from lychgate_conformance.protocol.wire import Json, decode, short
 from lychgate_conformance.verdict import Failed
 
 BEGIN_MS = 1_800_000_000_000

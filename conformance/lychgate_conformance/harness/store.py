@@ -12,8 +12,8 @@ from functools import partial
 from types import NoneType
 from typing import Any, Protocol
 
-from lychgate_conformance.adapters.python_adapter import METHODS
-from lychgate_conformance.protocol.wire import ErrorText, Json, decode, encode, short
+from lychgate_conformance.adapter.python_adapter import METHODS
+from lychgate_conformance.adapter.wire import ErrorText, Json, decode, encode, short
 from lychgate_conformance.verdict import Failed, NotSupported
 
 

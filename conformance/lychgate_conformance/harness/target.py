@@ -16,14 +16,14 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from lychgate_conformance import capabilities as _capabilities
+from lychgate_conformance.adapter.host import Host, HostPool, KillableHost, LocalHost, ProcessHost
+from lychgate_conformance.adapter.resolve import Factory, resolve
+from lychgate_conformance.adapter.served import ServerCommand, prepared, serving
+from lychgate_conformance.adapter.session import Command
+from lychgate_conformance.adapter.stdio import StdioHost
+from lychgate_conformance.adapter.wire import Json
 from lychgate_conformance.capabilities import Capabilities
 from lychgate_conformance.harness.store import OPTIONS, open_request
-from lychgate_conformance.protocol.host import Host, HostPool, KillableHost, LocalHost, ProcessHost
-from lychgate_conformance.protocol.resolve import Factory, resolve
-from lychgate_conformance.protocol.served import ServerCommand, prepared, serving
-from lychgate_conformance.protocol.session import Command
-from lychgate_conformance.protocol.stdio import StdioHost
-from lychgate_conformance.protocol.wire import Json
 from lychgate_conformance.verdict import (
     AdapterError,
     BackendDied,

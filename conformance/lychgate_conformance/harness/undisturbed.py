@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections import deque
 
+from lychgate_conformance.adapter.host import KillableHost
+from lychgate_conformance.adapter.wire import Json
 from lychgate_conformance.harness.store import StoreCall
-from lychgate_conformance.protocol.host import KillableHost
-from lychgate_conformance.protocol.wire import Json
 
 _LIMIT_S = 30.0
 

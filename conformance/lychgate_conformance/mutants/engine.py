@@ -16,8 +16,8 @@ from pathlib import Path
 from types import CodeType
 from typing import Any
 
-from lychgate_conformance.adapters.disk_worker import become_worker
-from lychgate_conformance.protocol.resolve import Factory
+from lychgate_conformance.adapter.resolve import Factory
+from lychgate_conformance.backends.disk_worker import become_worker
 
 
 def patched_disk(name: str, file: Path, source: str) -> Factory:

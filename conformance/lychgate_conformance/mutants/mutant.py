@@ -37,10 +37,10 @@ from pathlib import Path
 from textwrap import indent
 from types import ModuleType
 
+from lychgate_conformance.adapter.resolve import Factory, resolve
+from lychgate_conformance.adapter.session import Command
 from lychgate_conformance.mutants.edits import Edit, edited, replaced
 from lychgate_conformance.mutants.engine import patched_disk
-from lychgate_conformance.protocol.resolve import Factory, resolve
-from lychgate_conformance.protocol.session import Command
 
 _INSTALLED = Path(__file__).parent
 _HOME = _INSTALLED.parents[1]

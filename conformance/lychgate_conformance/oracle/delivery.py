@@ -25,10 +25,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 
+from lychgate_conformance.adapter.wire import short
 from lychgate_conformance.capabilities import Capabilities
 from lychgate_conformance.harness.delivery_queue import LeasedItem, ShownItem
 from lychgate_conformance.oracle.tasks import Fate
-from lychgate_conformance.protocol.wire import short
 
 Span = tuple[int, int]
 """A span is the earliest and the latest possible moment, in milliseconds."""

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+from lychgate_conformance.adapter.wire import Json
 from lychgate_conformance.harness.delivery_queue import result_of
 from lychgate_conformance.harness.store import CallError, StoreCall
 from lychgate_conformance.oracle import delivery as oracle
 from lychgate_conformance.oracle.delivery import Operation, QueueCall, Span
 from lychgate_conformance.oracle.tasks import Fate
-from lychgate_conformance.protocol.wire import Json
 
 
 def operation_of(call: StoreCall) -> Operation | None:

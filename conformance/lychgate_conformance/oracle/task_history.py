@@ -10,11 +10,11 @@ import json
 import time
 from collections.abc import Sequence
 
+from lychgate_conformance.adapter.wire import ErrorText, Json, encode
 from lychgate_conformance.capabilities import Capabilities
 from lychgate_conformance.harness.store import CallError, Dead, Pending, Store, StoreCall, value_of
 from lychgate_conformance.oracle import tasks as oracle
 from lychgate_conformance.oracle.tasks import Did, Fate, KnownDead, Operation
-from lychgate_conformance.protocol.wire import ErrorText, Json, encode
 from lychgate_conformance.verdict import Failed
 
 

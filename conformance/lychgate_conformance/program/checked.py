@@ -14,13 +14,13 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from itertools import chain, islice, zip_longest
 
-from lychgate_conformance.blackbox.recording import without_memory
-from lychgate_conformance.crash.fix import Blame, Fix, blame, can_happen, prove, suggest
-from lychgate_conformance.crash.listing import Coverage, Identities, Listing, moments_of
-from lychgate_conformance.crash.models import FILE_SYSTEMS, PORTABLE, Model
-from lychgate_conformance.crash.replay import Cut
-from lychgate_conformance.crash.state import crash_state_of
-from lychgate_conformance.crash.timeline import Timeline
+from lychgate_conformance.powercut.fix import Blame, Fix, blame, can_happen, prove, suggest
+from lychgate_conformance.powercut.listing import Coverage, Identities, Listing, moments_of
+from lychgate_conformance.powercut.models import FILE_SYSTEMS, PORTABLE, Model
+from lychgate_conformance.powercut.recording import without_memory
+from lychgate_conformance.powercut.replay import Cut
+from lychgate_conformance.powercut.state import crash_state_of
+from lychgate_conformance.powercut.timeline import Timeline
 from lychgate_conformance.program.checker import CommandChecker, Question
 from lychgate_conformance.program.findings import CrashVerdict, Finding, short, some
 from lychgate_conformance.program.record import ProgramRun

@@ -26,9 +26,9 @@ from pathlib import Path
 from typing import IO, NamedTuple, TypeVar
 
 from lychgate_conformance.blackbox.checker import memory_directory
-from lychgate_conformance.blackbox.recording import Unexplained, record, snapshot, without_memory
-from lychgate_conformance.blackbox.strace import Syscall, descriptor_of
-from lychgate_conformance.crash.state import CrashState, Symlink
+from lychgate_conformance.powercut.recording import Unexplained, record, snapshot, without_memory
+from lychgate_conformance.powercut.state import CrashState, Symlink
+from lychgate_conformance.powercut.strace import Syscall, descriptor_of
 from lychgate_conformance.program.record import Ignored, ProgramRun, trace_checker
 from lychgate_conformance.verdict import NotMeasured
 

@@ -9,13 +9,13 @@ from dataclasses import dataclass, field
 from itertools import groupby
 from typing import Any
 
-from lychgate_conformance.blackbox.recording import EXITED, Step
-from lychgate_conformance.crash.fix import Fix
-from lychgate_conformance.crash.listing import Coverage
-from lychgate_conformance.crash.micro_ops import Ack, Scope
-from lychgate_conformance.crash.models import FILE_SYSTEMS
-from lychgate_conformance.crash.replay import Cut
-from lychgate_conformance.crash.timeline import Missing, Timeline
+from lychgate_conformance.powercut.fix import Fix
+from lychgate_conformance.powercut.listing import Coverage
+from lychgate_conformance.powercut.micro_ops import Ack, Scope
+from lychgate_conformance.powercut.models import FILE_SYSTEMS
+from lychgate_conformance.powercut.recording import EXITED, Step
+from lychgate_conformance.powercut.replay import Cut
+from lychgate_conformance.powercut.timeline import Missing, Timeline
 from lychgate_conformance.program.record import RETURNED, ProgramRun
 
 _CALLS_SHOWN = 4

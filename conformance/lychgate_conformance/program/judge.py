@@ -13,11 +13,11 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import cache
 
-from lychgate_conformance.crash.fix import blame, can_happen, prove, suggest
-from lychgate_conformance.crash.listing import EVERY_MOMENT, Coverage, Cuts, Stage, moments_of
-from lychgate_conformance.crash.models import FILE_SYSTEMS, PORTABLE, Model
-from lychgate_conformance.crash.replay import Cut, Replayer
-from lychgate_conformance.crash.timeline import Timeline
+from lychgate_conformance.powercut.fix import blame, can_happen, prove, suggest
+from lychgate_conformance.powercut.listing import EVERY_MOMENT, Coverage, Cuts, Stage, moments_of
+from lychgate_conformance.powercut.models import FILE_SYSTEMS, PORTABLE, Model
+from lychgate_conformance.powercut.replay import Cut, Replayer
+from lychgate_conformance.powercut.timeline import Timeline
 from lychgate_conformance.program.findings import CrashVerdict, Finding, listed, some
 from lychgate_conformance.program.moves import Move, Moves
 from lychgate_conformance.program.record import ProgramRun

@@ -6,7 +6,7 @@ import json
 from pathlib import Path
 from typing import Any
 
-from lychgate_conformance.blackbox.recording import snapshot, without_memory
+from lychgate_conformance.powercut.recording import snapshot, without_memory
 from lychgate_conformance.program.checker import Question, moved
 from lychgate_conformance.program.findings import Finding
 from lychgate_conformance.verdict import NotMeasured

@@ -14,9 +14,9 @@ from itertools import groupby
 from os.path import splitext
 from typing import NamedTuple
 
-from lychgate_conformance.crash.micro_ops import DataOp, Rename
-from lychgate_conformance.crash.replay import Image
-from lychgate_conformance.crash.timeline import Timeline
+from lychgate_conformance.powercut.micro_ops import DataOp, Rename
+from lychgate_conformance.powercut.replay import Image
+from lychgate_conformance.powercut.timeline import Timeline
 from lychgate_conformance.program.record import ProgramRun
 from lychgate_conformance.program.versions import How, PathHistory
 

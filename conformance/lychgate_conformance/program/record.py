@@ -24,24 +24,24 @@ from functools import cached_property
 from pathlib import Path, PurePosixPath
 from typing import Any
 
-from lychgate_conformance.blackbox import strace
-from lychgate_conformance.blackbox.calls import RAW, RECORDED
-from lychgate_conformance.blackbox.descriptors import Inherited, inherited_by
-from lychgate_conformance.blackbox.mapped import MappedEvent, MapWatcher
-from lychgate_conformance.blackbox.recording import (
+from lychgate_conformance.blackbox.strace_adapter import need_strace
+from lychgate_conformance.capabilities import SHARED_MEMORY
+from lychgate_conformance.powercut import strace
+from lychgate_conformance.powercut.calls import RAW, RECORDED
+from lychgate_conformance.powercut.descriptors import Inherited, inherited_by
+from lychgate_conformance.powercut.mapped import MappedEvent, MapWatcher
+from lychgate_conformance.powercut.micro_ops import Ack
+from lychgate_conformance.powercut.recording import (
     Recording,
     Unexplained,
     read_trace,
     record,
     snapshot,
 )
-from lychgate_conformance.blackbox.strace import Event
-from lychgate_conformance.blackbox.strace_adapter import need_strace
-from lychgate_conformance.blackbox.strace_attach import Attached, family
-from lychgate_conformance.capabilities import SHARED_MEMORY
-from lychgate_conformance.crash.micro_ops import Ack
-from lychgate_conformance.crash.replay import Replayer
-from lychgate_conformance.crash.state import CrashState
+from lychgate_conformance.powercut.replay import Replayer
+from lychgate_conformance.powercut.state import CrashState
+from lychgate_conformance.powercut.strace import Event
+from lychgate_conformance.powercut.strace_attach import Attached, family
 from lychgate_conformance.verdict import NotMeasured
 
 BYTES_MAX = 256 * 1024 * 1024

@@ -13,12 +13,12 @@ from collections.abc import Callable, Generator, Iterator, Sequence
 from pathlib import Path
 
 from lychgate_conformance.blackbox.checker import memory_directory
-from lychgate_conformance.blackbox.recording import without_memory
-from lychgate_conformance.crash.fix import blame, file_systems, suggest
-from lychgate_conformance.crash.listing import Identities, Listing, moments_of
-from lychgate_conformance.crash.models import VERDICT_MODELS
-from lychgate_conformance.crash.replay import Cut
-from lychgate_conformance.crash.timeline import Timeline
+from lychgate_conformance.powercut.fix import blame, file_systems, suggest
+from lychgate_conformance.powercut.listing import Identities, Listing, moments_of
+from lychgate_conformance.powercut.models import VERDICT_MODELS
+from lychgate_conformance.powercut.recording import without_memory
+from lychgate_conformance.powercut.replay import Cut
+from lychgate_conformance.powercut.timeline import Timeline
 from lychgate_conformance.program.checked import STATES, changes_that_matter
 from lychgate_conformance.program.checker import moved
 from lychgate_conformance.program.findings import Finding, finding_lines, some

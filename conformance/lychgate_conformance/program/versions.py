@@ -18,7 +18,7 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from itertools import groupby
 
-from lychgate_conformance.crash.micro_ops import (
+from lychgate_conformance.powercut.micro_ops import (
     ROOT,
     Change,
     DataOp,
@@ -30,7 +30,7 @@ from lychgate_conformance.crash.micro_ops import (
     SizeSet,
     Sync,
 )
-from lychgate_conformance.crash.replay import Cut, Image, Replayer, entries
+from lychgate_conformance.powercut.replay import Cut, Image, Replayer, entries
 
 
 class How(enum.Enum):

@@ -13,13 +13,13 @@ import traceback
 from collections.abc import Sequence
 from dataclasses import replace
 
-from lychgate_conformance.crash.models import VERDICT_MODELS
+from lychgate_conformance.adapter.host import Host
+from lychgate_conformance.adapter.wire import ASKED
 from lychgate_conformance.harness.case import Case
 from lychgate_conformance.harness.context import CaseClock, Context
 from lychgate_conformance.harness.store import CallError
 from lychgate_conformance.harness.target import Target
-from lychgate_conformance.protocol.host import Host
-from lychgate_conformance.protocol.wire import ASKED
+from lychgate_conformance.powercut.models import VERDICT_MODELS
 from lychgate_conformance.runner.options import Options
 from lychgate_conformance.runner.result import Result
 from lychgate_conformance.verdict import (

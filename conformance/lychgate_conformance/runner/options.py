@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from lychgate_conformance.crash.models import VERDICT_MODELS
 from lychgate_conformance.harness.case import LEVELS, QUICK, Case, all_cases
 from lychgate_conformance.harness.context import CALL_LIMIT_S
+from lychgate_conformance.powercut.models import VERDICT_MODELS
 from lychgate_conformance.runner.result import Known
 from lychgate_conformance.verdict import UsageError
 

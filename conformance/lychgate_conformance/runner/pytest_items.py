@@ -12,13 +12,13 @@ from pathlib import Path
 
 import pytest
 
+from lychgate_conformance.adapter.resolve import Factory
+from lychgate_conformance.adapter.served import ServerCommand, server_command
+from lychgate_conformance.adapter.session import Command
 from lychgate_conformance.capabilities import parse as parse_capability
-from lychgate_conformance.crash.models import PORTABLE
 from lychgate_conformance.harness import case as harness_case
 from lychgate_conformance.harness.target import Target, load_command, load_target, on_server
-from lychgate_conformance.protocol.resolve import Factory
-from lychgate_conformance.protocol.served import ServerCommand, server_command
-from lychgate_conformance.protocol.session import Command
+from lychgate_conformance.powercut.models import PORTABLE
 from lychgate_conformance.runner import report
 from lychgate_conformance.runner.case_runner import CaseRunner
 from lychgate_conformance.runner.known_failures import read_expected

@@ -9,9 +9,9 @@ from collections import Counter
 from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
+from lychgate_conformance.adapter.wire import Json
 from lychgate_conformance.capabilities import Capabilities
 from lychgate_conformance.harness.case import Case
-from lychgate_conformance.protocol.wire import Json
 from lychgate_conformance.verdict import ExitCode, Verdict, counts_as, exit_code
 
 

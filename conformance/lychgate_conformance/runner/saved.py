@@ -6,8 +6,8 @@ import json
 from pathlib import Path
 from typing import Any
 
+from lychgate_conformance.adapter.schema import MISSING, load
 from lychgate_conformance.harness.case import all_cases, suite_digest
-from lychgate_conformance.protocol.schema import MISSING, load
 from lychgate_conformance.verdict import UsageError
 
 

@@ -13,12 +13,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from lychgate_conformance.adapter.adapter_errors import ProtocolError
+from lychgate_conformance.adapter.session import Command
+from lychgate_conformance.adapter.wire import Json, short
 from lychgate_conformance.harness.assertions import expect, expect_equal
 from lychgate_conformance.harness.context import CALL_LIMIT_S
 from lychgate_conformance.harness.delivery_queue import BEGIN_MS
-from lychgate_conformance.protocol.adapter_errors import ProtocolError
-from lychgate_conformance.protocol.session import Command
-from lychgate_conformance.protocol.wire import Json, short
 from lychgate_conformance.runner import smoke_delivery
 from lychgate_conformance.runner.smoke_adapter import AdapterUnderTest
 from lychgate_conformance.verdict import BackendDied, ExitCode, Failed, Inconclusive, NotMeasured

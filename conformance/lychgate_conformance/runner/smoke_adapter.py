@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from lychgate_conformance.adapter.adapter_errors import ProtocolError
+from lychgate_conformance.adapter.session import Command, Reply, Session
+from lychgate_conformance.adapter.shape import ESSENTIAL
+from lychgate_conformance.adapter.wire import Json, short
 from lychgate_conformance.capabilities import STDIO, Capabilities, merge
 from lychgate_conformance.harness.store import OPTIONS
-from lychgate_conformance.protocol.adapter_errors import ProtocolError
-from lychgate_conformance.protocol.session import Command, Reply, Session
-from lychgate_conformance.protocol.shape import ESSENTIAL
-from lychgate_conformance.protocol.wire import Json, short
 from lychgate_conformance.verdict import Failed, NotMeasured, UsageError
 
 

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from lychgate_conformance.adapter.adapter_errors import ProtocolError
+from lychgate_conformance.adapter.wire import Json, encode
 from lychgate_conformance.harness.assertions import expect, expect_equal
 from lychgate_conformance.harness.delivery_queue import LEASE_MS
-from lychgate_conformance.protocol.adapter_errors import ProtocolError
-from lychgate_conformance.protocol.wire import Json, encode
 from lychgate_conformance.runner.smoke_adapter import AdapterUnderTest
 
 _BYTES = encode(b"two\nlines\0\xff")

@@ -12,7 +12,7 @@ import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
-from lychgate_conformance.crash.models import VERDICT_MODELS
+from lychgate_conformance.powercut.models import VERDICT_MODELS
 from lychgate_conformance.runner.result import Result
 from lychgate_conformance.verdict import (
     ANOTHER_BUG,

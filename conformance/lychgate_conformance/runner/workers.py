@@ -15,8 +15,8 @@ import socket
 import subprocess
 from multiprocessing.connection import Connection, wait
 
+from lychgate_conformance.adapter.fork_server import start_helper
 from lychgate_conformance.harness.case import Case
-from lychgate_conformance.protocol.fork_server import start_helper
 from lychgate_conformance.runner.case_runner import CaseRunner
 from lychgate_conformance.runner.result import Result
 from lychgate_conformance.verdict import Verdict

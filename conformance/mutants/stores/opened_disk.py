@@ -6,7 +6,7 @@ import fcntl
 import os
 from contextlib import suppress
 
-from lychgate_conformance.adapters.disk_worker import Disk
+from lychgate_conformance.backends.disk_worker import Disk
 from lychgate_conformance.cases.support.disk_files import is_wal
 
 

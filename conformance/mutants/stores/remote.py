@@ -28,7 +28,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from typing import Any, ClassVar, TypeVar
 
-from lychgate_conformance.adapters.sqlite_store import dead_record
+from lychgate_conformance.backends.sqlite_store import dead_record
 from lychgate_conformance.harness.store import Dead
 
 _PLACE = "LYCHGATE_REMOTE"

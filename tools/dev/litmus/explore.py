@@ -21,7 +21,7 @@ from dev.litmus.blocklog import (
 from dev.litmus.fuse import BlockServer
 from dev.litmus.jobs import SeenState, VariantResult
 from dev.litmus.machine import LoopDisk
-from lychgate_conformance.crash.state import CrashState
+from lychgate_conformance.powercut.state import CrashState
 
 Choice = tuple[Window, tuple[Piece, ...]]
 

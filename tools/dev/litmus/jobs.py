@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import IO
 
 from dev.litmus.filesystems import FileSystem, mkfs_of
-from lychgate_conformance.crash.state import CrashState
+from lychgate_conformance.powercut.state import CrashState
 from lychgate_tools.ui import ExitCode, UserError
 
 _END_S = 30

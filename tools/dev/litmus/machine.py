@@ -10,7 +10,7 @@ from dev.litmus import kernel, real
 from dev.litmus.blocklog import Blocks, Entry
 from dev.litmus.filesystems import FileSystem, run_mkfs
 from dev.litmus.fuse import BlockServer, Device
-from lychgate_conformance.crash.state import CrashState
+from lychgate_conformance.powercut.state import CrashState
 from lychgate_tools.litmus.program import Litmus
 
 

@@ -21,7 +21,7 @@ from pathlib import Path
 
 from dev.litmus import kernel
 from dev.litmus.filesystems import FileSystem
-from lychgate_conformance.crash.state import DIRECTORY, Content, CrashState, Symlink, groups_of
+from lychgate_conformance.powercut.state import DIRECTORY, Content, CrashState, Symlink, groups_of
 from lychgate_tools.litmus.on_disk import RealDirectory, on_directory
 
 OTHER = ".other"

@@ -18,10 +18,10 @@ from dataclasses import dataclass, replace
 from examples.third_party import Listed, all_stores, spec
 from examples.third_party.mapping_adapter import DURABLE
 from lychgate_conformance import Options, Report, Target, Verdict, load_target, run
+from lychgate_conformance.adapter.served import ServerCommand
 from lychgate_conformance.capabilities import STORE, as_mapping, merge
 from lychgate_conformance.harness.case import LEVELS, all_cases
 from lychgate_conformance.harness.target import on_server
-from lychgate_conformance.protocol.served import ServerCommand
 from lychgate_conformance.runner.result import Result
 from lychgate_conformance.verdict import ANOTHER_BUG, THROUGH, file_systems_in
 

@@ -16,13 +16,13 @@ from pathlib import Path
 
 from lychgate_conformance import AdapterError, Options, Report, Target, UsageError
 from lychgate_conformance import run as run_cases
+from lychgate_conformance.adapter.adapter_errors import PAGE
+from lychgate_conformance.adapter.resolve import BUILT_IN
+from lychgate_conformance.adapter.served import server_command
 from lychgate_conformance.blackbox.schedule import Schedule
 from lychgate_conformance.capabilities import PROFILES
-from lychgate_conformance.crash.models import PORTABLE, VERDICT_MODELS
 from lychgate_conformance.harness.target import on_server
-from lychgate_conformance.protocol.adapter_errors import PAGE
-from lychgate_conformance.protocol.resolve import BUILT_IN
-from lychgate_conformance.protocol.served import server_command
+from lychgate_conformance.powercut.models import PORTABLE, VERDICT_MODELS
 from lychgate_conformance.runner.html import as_html
 from lychgate_conformance.runner.junit import as_junit
 from lychgate_conformance.runner.known_failures import read_expected

@@ -8,11 +8,11 @@ import sys
 from dataclasses import asdict
 from typing import Any
 
-from lychgate_conformance.adapters import HOME
-from lychgate_conformance.adapters.delivery_queue import Engine
+from lychgate_conformance.adapter import HOME
+from lychgate_conformance.adapter.adapter_errors import FINDINGS, PAGE
+from lychgate_conformance.adapter.session import Command
+from lychgate_conformance.backends.delivery_queue import Engine
 from lychgate_conformance.capabilities import DISK, NIL, QUEUE, as_mapping, as_word, merge
-from lychgate_conformance.protocol.adapter_errors import FINDINGS, PAGE
-from lychgate_conformance.protocol.session import Command
 from lychgate_conformance.runner.smoke import ADAPTER, BACKEND, LEFT_OUT, OK, Smoke, smoke
 from lychgate_tools.conform.target import (
     adapter_command,
@@ -58,7 +58,7 @@ def _wrapped(spec: str) -> Command:
     return Command((sys.executable, str(HOME / "python_adapter.py"), spec, *capabilities))
 
 
-_QUEUE = "lychgate_conformance.adapters.delivery_queue:Engine"
+_QUEUE = "lychgate_conformance.backends.delivery_queue:Engine"
 _OWN = {
     "disk": ("lychgate:Disk", DISK),
     "nil": ("lychgate:Nil", NIL),

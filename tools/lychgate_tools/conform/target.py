@@ -16,14 +16,14 @@ from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 
 from lychgate_conformance import AdapterError, Target, UsageError, all_cases, load_target
+from lychgate_conformance.adapter.process_group import DISK_BYTES_MAX
+from lychgate_conformance.adapter.session import START_LIMIT_S, Command
 from lychgate_conformance.capabilities import parse as parse_capability
-from lychgate_conformance.crash.models import PORTABLE
 from lychgate_conformance.harness.case import Case
 from lychgate_conformance.harness.context import CALL_LIMIT_S
 from lychgate_conformance.harness.target import load_command
 from lychgate_conformance.mutants import all_mutants, find_mutant
-from lychgate_conformance.protocol.process_group import DISK_BYTES_MAX
-from lychgate_conformance.protocol.session import START_LIMIT_S, Command
+from lychgate_conformance.powercut.models import PORTABLE
 from lychgate_tools.options import duration
 from lychgate_tools.sql_server import server_for
 from lychgate_tools.ui import ExitCode, Progress, UserError, nearest, unknown

@@ -12,7 +12,7 @@ from itertools import islice
 from posixpath import basename
 from typing import TypeVar
 
-from lychgate_conformance.crash.state import CrashState
+from lychgate_conformance.powercut.state import CrashState
 from lychgate_tools.page.trace import Content, File, Piece, Step, Survivor
 
 Raw = TypeVar("Raw")

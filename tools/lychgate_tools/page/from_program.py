@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from lychgate_conformance.crash.listing import Listing
-from lychgate_conformance.crash.micro_ops import Ack
-from lychgate_conformance.crash.replay import Cut
+from lychgate_conformance.powercut.listing import Listing
+from lychgate_conformance.powercut.micro_ops import Ack
+from lychgate_conformance.powercut.replay import Cut
 from lychgate_conformance.program.findings import Finding, short
 from lychgate_tools.page.disk import files_left, files_of
 from lychgate_tools.page.file_contents import of_file

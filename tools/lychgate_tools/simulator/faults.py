@@ -8,7 +8,7 @@ A `SimulatedFault` is one of these:
 
 Real systems do all of these, so the engine must survive them (F2, W9). Some file systems, such as
 ext4 with data=journal, report a lost write only at the *next* fsync. No program can survive that,
-so it is left to the file-system models with lying flushes (`crash/models.py`).
+so it is left to the file-system models with lying flushes (`powercut/models.py`).
 """
 
 from __future__ import annotations

@@ -11,6 +11,7 @@ from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
 
+from lychgate_conformance.adapter.served import ServerPlace
 from lychgate_conformance.blackbox.causes import diagnose
 from lychgate_conformance.blackbox.checker import Checker
 from lychgate_conformance.blackbox.dialect import offered
@@ -29,7 +30,6 @@ from lychgate_conformance.cases.support.findings import findings
 from lychgate_conformance.cases.support.sampling import evenly, sample
 from lychgate_conformance.cases.support.scenario import Scenario, control, words_in
 from lychgate_conformance.harness.context import Context
-from lychgate_conformance.protocol.served import ServerPlace
 from lychgate_conformance.verdict import THROUGH, NotMeasured, effect_of
 
 BOUNDS = Bounds()

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
+from lychgate_conformance.adapter.wire import Json
 from lychgate_conformance.harness.context import Context
 from lychgate_conformance.harness.delivery_queue import (
     LEASE_MS,
@@ -16,7 +17,6 @@ from lychgate_conformance.harness.delivery_queue import (
 from lychgate_conformance.harness.store import StoreCall
 from lychgate_conformance.oracle.delivery import QueueCall, QueueViolation, Span, outcomes
 from lychgate_conformance.oracle.delivery_history import did_of
-from lychgate_conformance.protocol.wire import Json
 from lychgate_conformance.verdict import Failed
 
 REASONS = ("no such address", "refused by the receiver", "")

@@ -19,7 +19,6 @@ from lychgate_conformance.blackbox.explorer import Explorer
 from lychgate_conformance.blackbox.fault_runner import FaultRunner, Setup, leave
 from lychgate_conformance.blackbox.fault_verdict import FaultFailure, judge, with_file_systems
 from lychgate_conformance.blackbox.faults import Fault, Site, ordered
-from lychgate_conformance.blackbox.recording import Recording, snapshot
 from lychgate_conformance.blackbox.scope import unseen
 from lychgate_conformance.blackbox.script import Script
 from lychgate_conformance.blackbox.strace_adapter import need_strace
@@ -28,6 +27,7 @@ from lychgate_conformance.cases.support.findings import findings
 from lychgate_conformance.cases.support.sampling import sample
 from lychgate_conformance.cases.support.scenario import Scenario, control, script_of
 from lychgate_conformance.harness.context import Context
+from lychgate_conformance.powercut.recording import Recording, snapshot
 from lychgate_conformance.verdict import Failed, Inconclusive, NotMeasured, NotSupported, charged_to
 
 FAULTS_MAX = 32

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from lychgate_conformance.adapter.wire import ErrorText, Json
 from lychgate_conformance.cases.tasks import YEAR_9999
 from lychgate_conformance.harness.assertions import expect_ids
 from lychgate_conformance.harness.context import Context, ProcessWorker
 from lychgate_conformance.harness.store import Store, StoreCall, value_of
-from lychgate_conformance.protocol.wire import ErrorText, Json
 
 
 def open_all(context: Context, count: int) -> tuple[list[ProcessWorker], list[Store]]:

@@ -13,6 +13,7 @@ import shutil
 from collections.abc import Sequence
 from dataclasses import replace
 
+from lychgate_conformance.adapter.wire import Json
 from lychgate_conformance.blackbox.dialect import Word, offered
 from lychgate_conformance.blackbox.pause import ANSWER, Stop, TracedWorkers, waits
 from lychgate_conformance.blackbox.script import Answered, Script, checked
@@ -22,7 +23,6 @@ from lychgate_conformance.cases.support.scenario import Scenario, control, words
 from lychgate_conformance.cases.support.schedules import PLACES_MAX
 from lychgate_conformance.harness.context import Context
 from lychgate_conformance.harness.store import StoreCall
-from lychgate_conformance.protocol.wire import Json
 from lychgate_conformance.verdict import THROUGH, Failed, NotMeasured, effect_of
 
 _PATIENCE_S = 1.0

@@ -9,17 +9,17 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
+from lychgate_conformance.adapter.host import KillableHost
 from lychgate_conformance.blackbox.delivery_script import KINDS, QueueScript
 from lychgate_conformance.blackbox.dialect import Word, fitted, lacking, parse_words, words_of
 from lychgate_conformance.blackbox.examination import Bounds
 from lychgate_conformance.blackbox.explorer import Explorer
-from lychgate_conformance.blackbox.recording import snapshot
 from lychgate_conformance.blackbox.script import Script
 from lychgate_conformance.harness.case import BATCH_S
 from lychgate_conformance.harness.context import Context
 from lychgate_conformance.harness.delivery_queue import BEGIN_MS
 from lychgate_conformance.harness.target import Target
-from lychgate_conformance.protocol.host import KillableHost
+from lychgate_conformance.powercut.recording import snapshot
 from lychgate_conformance.verdict import Failed, NotSupported, charged_to
 
 LIMITS = {"items_max": 8, "payload_bytes_max": 50, "segment_bytes": 400, "segments_max": 2}

@@ -16,7 +16,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any, ClassVar
 
-from lychgate_conformance.adapters.sqlite_store import dead_record
+from lychgate_conformance.backends.sqlite_store import dead_record
 from lychgate_conformance.harness.store import Dead
 
 _SCHEMA = """

@@ -21,7 +21,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any, ClassVar
 
-from lychgate_conformance.adapters.sqlite_store import dead_record
+from lychgate_conformance.backends.sqlite_store import dead_record
 from lychgate_conformance.harness.store import Dead
 
 Row = dict[str, Any]

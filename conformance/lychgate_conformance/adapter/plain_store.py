@@ -1,0 +1,225 @@
+"""Turn a key-value store or a plain queue into a backend, so that the cases can test it.
+
+    backend          key-value store                 plain queue
+    add_task         put(key, text)                  push(text)
+    remove_task      delete(key)                     pop() -> text; None or LookupError when empty
+    pending_tasks    list() -> keys, get(key)        pop() until a copy of the files is empty
+
+`lychgate conform shop.cache:Cache` does this by itself if the class has these methods and no
+`add_task`. The class is called with one argument, a path at which it may create a file or a
+directory. If a function opens your store, wrap it by hand: `partial(KeyValue, open_cache)`.
+
+Each change of the backend is one call of the store, so that a crash between two calls of this
+module cannot look like a bug of the store.
+
+A plain queue cannot list its items. So we pop them from a copy of its files, unless it declares
+`uses_path: False`. Only the oldest item can be removed. Cases that remove another one, or that add
+an id again, are not supported.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import secrets
+import shutil
+import tempfile
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from lychgate_conformance.backends.sqlite_store import file_prefix
+
+Task = tuple[str, Any, float | None]
+
+CAPABILITIES = {
+    "pending_scope": "all",
+    "uses_path": True,
+    "reclaims_space": False,
+    "multi_process": False,
+    "multi_thread": False,
+    "fork_safe": False,
+    "survives_host_crash": False,
+    "fsync_policy": "always",
+    "any_text": False,
+}
+"""These capabilities apply unless the store's own attribute `claims` overrides them."""
+
+
+class Unsupported(Exception):
+    """The store has no way to do this, so the case is not supported."""
+
+    code = "unsupported"
+    definite = True
+
+
+class KeyValue:
+    """Wraps a store that has `put`, `get`, `delete` and `list`."""
+
+    def __init__(
+        self, factory: Callable[[str], Any], path: str, prefix: str, fsync_frequency: float = 0.0
+    ) -> None:
+        self.factory = factory
+        self.path = f"{file_prefix(path, prefix)}store"
+        self.claims = {**CAPABILITIES, **getattr(factory, "claims", {})}
+        self.start()
+
+    def start(self) -> None:
+        self.store = self.factory(self.path)
+
+    def add_task(
+        self, task: Any, publish_at: float | None = None, task_id: str | None = None
+    ) -> str:
+        key = secrets.token_hex(12) if task_id is None else task_id
+        self.store.put(key, json.dumps([task, publish_at], allow_nan=False))
+        return key
+
+    def remove_task(self, task_id: str) -> None:
+        self.store.delete(task_id)
+
+    def pending_tasks(self) -> list[Task]:
+        return [(key, *json.loads(self.store.get(key))) for key in self.store.list()]
+
+    def close(self) -> None:
+        if callable(close := getattr(self.store, "close", None)):
+            close()
+
+
+class Queue(KeyValue):
+    """Wraps a FIFO queue that has `push` and `pop`, and opens it when it is first used."""
+
+    def start(self) -> None:
+        self.store = None
+        self.held = self.read()
+        """The queue should hold these items in this order, according to the calls so far."""
+
+    def used(self) -> Any:
+        if self.store is None:
+            super().start()
+        return self.store
+
+    def read(self) -> list[str]:
+        """Return every item, oldest first, from a copy of the files."""
+        with _scratch() as directory:
+            for file in Path(self.path).parent.iterdir():  # `glob` would hide an error.
+                if str(file).startswith(self.path):
+                    copy = shutil.copytree if file.is_dir() else shutil.copyfile
+                    copy(file, Path(directory, file.name))
+            store = self.factory(os.path.join(directory, Path(self.path).name))
+            found = _emptied(store)
+            if callable(close := getattr(store, "close", None)):
+                close()
+        return found
+
+    @staticmethod
+    def pop(store: Any) -> str | None:
+        try:
+            text: str | None = store.pop()
+        except LookupError:
+            return None
+        return text
+
+    def ids(self) -> list[str]:
+        return [json.loads(text)[0] for text in self.held]
+
+    def add_task(
+        self, task: Any, publish_at: float | None = None, task_id: str | None = None
+    ) -> str:
+        new = secrets.token_hex(12) if task_id is None else task_id
+        text = json.dumps([new, task, publish_at], allow_nan=False)
+        if new in self.ids():
+            raise Unsupported("a plain queue cannot replace an item")
+        self.used().push(text)
+        self.held.append(text)
+        return new
+
+    def remove_task(self, task_id: str) -> None:
+        if task_id not in self.ids():
+            return
+        if task_id != self.ids()[0]:
+            raise Unsupported("a plain queue removes its oldest item only")
+        if (text := self.pop(self.used())) != self.held[0]:
+            raise RuntimeError(f"pop() returned {text!r}, but the oldest item is {self.held[0]!r}")
+        self.held.pop(0)
+
+    def pending_tasks(self) -> list[Task]:
+        if self.store is not None:
+            self.close()  # This makes the queue write what it keeps in memory.
+            self.start()
+        return [tuple(json.loads(text)) for text in self.held]
+
+
+class ServedQueue(KeyValue):
+    """Wraps a plain queue on a server, which has no files to copy.
+
+    `pending_tasks` pops every item and pushes it again, so the suite must not interrupt it. That is
+    why `passive_reads` is false.
+    """
+
+    def start(self) -> None:
+        super().start()
+        self.claims["passive_reads"] = False
+        self.known: set[str] = set()
+        """This object has added or seen these ids."""
+
+    def add_task(
+        self, task: Any, publish_at: float | None = None, task_id: str | None = None
+    ) -> str:
+        new = secrets.token_hex(12) if task_id is None else task_id
+        if new in self.known:
+            raise Unsupported("a plain queue cannot replace an item")
+        self.store.push(json.dumps([new, task, publish_at], allow_nan=False))
+        self.known.add(new)
+        return new
+
+    def remove_task(self, task_id: str) -> None:
+        text = Queue.pop(self.store)
+        if text is not None and json.loads(text)[0] != task_id:
+            self.store.push(text)
+            raise Unsupported("a plain queue removes its oldest item only")
+        self.known.discard(task_id)
+
+    def pending_tasks(self) -> list[Task]:
+        texts = _emptied(self.store)
+        for text in texts:
+            self.store.push(text)
+        tasks = [tuple(json.loads(text)) for text in texts]
+        self.known = {it[0] for it in tasks}
+        return tasks
+
+
+def _emptied(store: Any) -> list[str]:
+    """Pop every item of a queue, and return them, the oldest first."""
+    found: dict[str, None] = {}
+    while (text := Queue.pop(store)) is not None:
+        if text in found:
+            raise RuntimeError(f"pop() returned an item twice: {text!r}")
+        found[text] = None
+    return list(found)
+
+
+def _scratch() -> tempfile.TemporaryDirectory[str]:
+    """Create a directory, in memory if possible, and remove those of killed processes."""
+    base = Path("/dev/shm" if os.access("/dev/shm", os.W_OK) else tempfile.gettempdir())
+    for left in base.glob("lychgate-queue-*"):
+        try:
+            os.kill(int(left.name.split("-")[2]), 0)
+        except ProcessLookupError:
+            shutil.rmtree(left, ignore_errors=True)
+        except PermissionError:  # The process is alive, and belongs to another user.
+            continue
+    return tempfile.TemporaryDirectory(prefix=f"lychgate-queue-{os.getpid()}-", dir=base)
+
+
+KINDS = {("put", "get", "delete", "list"): KeyValue, ("push", "pop"): Queue}
+"""A store is recognised by these methods."""
+
+
+def mapped(factory: Any) -> Callable[..., object] | None:
+    """Return a backend factory for a class of plain stores, or None for any other class."""
+    for methods, kind in KINDS.items():
+        if all(callable(getattr(factory, name, None)) for name in methods):
+            has_files = getattr(factory, "claims", {}).get("uses_path", True)
+            return partial(kind if has_files or kind is KeyValue else ServedQueue, factory)
+    return None

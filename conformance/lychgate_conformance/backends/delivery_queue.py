@@ -1,0 +1,139 @@
+"""The backend `delivery` gives the engine's `DeliveryQueue` the methods that the suite calls.
+
+It is also an example for your own queue in Python. The methods return the mappings of
+docs/protocol.md, and errors have a `code` from that page. `lychgate conform delivery` tests it, and
+`python_adapter.py lychgate_conformance.backends.delivery_queue:Engine` serves it as an adapter.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Mapping
+from typing import Any, ClassVar
+
+from lychgate import (
+    ClosedError,
+    ConfigError,
+    DeliveryCorrupt,
+    DeliveryLocked,
+    DeliveryPoisoned,
+    DeliveryQueue,
+    LychgateError,
+    Refused,
+    Result,
+    StorageError,
+)
+
+Fields = dict[str, Any]
+
+_CODES: tuple[tuple[type[LychgateError], str], ...] = (
+    (DeliveryLocked, "locked"),
+    (DeliveryPoisoned, "poisoned"),
+    (DeliveryCorrupt, "corrupt"),
+    (ClosedError, "closed"),
+    (ConfigError, "bad_option"),
+    (Refused, "refused"),
+    (StorageError, "storage"),
+)
+
+
+class CodedError(Exception):
+    """This wraps an error of the engine, and adds its code in the protocol."""
+
+    def __init__(self, cause: LychgateError) -> None:
+        super().__init__(f"{type(cause).__name__}: {cause}")
+        self.code = next((code for kind, code in _CODES if isinstance(cause, kind)), "internal")
+        self.definite = cause.definite
+        self.errno: int | None = getattr(cause, "errno", None)
+
+
+class Engine:
+    """This queue uses the time that the suite sets, or else the system's clock."""
+
+    claims: ClassVar[Mapping[str, object]] = {
+        "profile": "delivery",
+        "survives_host_crash": True,
+        "uses_path": True,
+        "limits": True,
+        "disk_bound": True,
+    }
+
+    def __init__(self, path: str, now_ms: int | None = None, **limits: Any) -> None:
+        self._now_ms = now_ms
+        try:
+            self._queue = DeliveryQueue(path, clock=self._now, **limits)
+        except LychgateError as error:
+            raise CodedError(error) from error
+
+    def _now(self) -> float:
+        if self._now_ms is None:
+            return time.time()
+        return (self._now_ms + 0.5) / 1000  # The queue rounds this down to `_now_ms`.
+
+    def clock(self, now_ms: int) -> None:
+        """Set the time, which then stands still until the next call."""
+        self._now_ms = now_ms
+
+    def _do(self, method: str, *args: Any, **kwargs: Any) -> Any:
+        try:
+            return getattr(self._queue, method)(*args, **kwargs)
+        except LychgateError as error:
+            raise CodedError(error) from error
+
+    def enqueue(self, payload: bytes) -> Fields:
+        outcome = self._do("enqueue", payload)
+        if outcome.result is Result.QUARANTINE_FULL:  # The protocol has one name for both.
+            return {"result": "FULL"}
+        if outcome.sequence is None:
+            return {"result": outcome.result.value}
+        return {"result": "OK", "seq": outcome.sequence}
+
+    def claim(self, lease_ms: int) -> Fields:
+        outcome = self._do("claim", lease_ms)
+        if outcome.claim is None:
+            return {"result": outcome.result.value}
+        claim = outcome.claim
+        try:
+            payload = self._do("read", claim.sequence).payload
+        except CodedError as error:
+            error.definite = False  # The read has failed, but the item is claimed.
+            raise
+        return {
+            "result": "OK",
+            "seq": claim.sequence,
+            "payload": payload,
+            "receipt": claim.receipt,
+            "lease_until_ms": claim.until_ms,
+        }
+
+    def ack(self, seq: int, receipt: int | None) -> Fields:
+        return {"result": self._do("ack", seq, receipt).value}
+
+    def retry(self, seq: int, receipt: int | None, delay_ms: int) -> Fields:
+        return {"result": self._do("retry", seq, delay_ms, receipt).value}
+
+    def quarantine(self, seq: int, receipt: int | None, reason: str) -> Fields:
+        return {"result": self._do("quarantine", seq, reason, receipt).value}
+
+    def items(self) -> list[Fields]:
+        return [
+            {
+                "seq": it.sequence,
+                "state": it.state,
+                "attempts": it.attempts,
+                "until_ms": it.until_ms,
+                "reason": it.reason if it.state == "quarantined" else None,
+                "payload": self._do("read", it.sequence).payload,
+            }
+            for it in self._do("items")
+        ]
+
+    def stats(self) -> dict[str, int]:
+        counts: dict[str, int] = self._do("stats")
+        return counts
+
+    def recover(self) -> None:
+        self._do("recover")
+
+    def close(self) -> None:
+        self._do("close")

@@ -1,0 +1,157 @@
+"""This small backend on SQLite is an example to copy. Its pragmas make each call durable.
+
+`python_adapter.py lychgate_conformance.backends.sqlite_store:Wal` serves it as an adapter.
+
+With a rollback journal, `synchronous = FULL` is not enough. SQLite commits by deleting the journal,
+and with FULL it does not make that deletion durable, so a power cut may roll back an acknowledged
+call. `synchronous = EXTRA` prevents that.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import secrets
+import sqlite3
+import time
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Any, ClassVar
+
+_TABLES = """
+CREATE TABLE IF NOT EXISTS tasks (id TEXT PRIMARY KEY, task TEXT NOT NULL, publish_at REAL);
+CREATE TABLE IF NOT EXISTS dead (place INTEGER PRIMARY KEY, id TEXT NOT NULL, record TEXT NOT NULL);
+"""
+
+
+def _fsync(directory: Path) -> None:
+    fd = os.open(directory, os.O_RDONLY)
+    try:
+        os.fsync(fd)
+    finally:
+        os.close(fd)
+
+
+def _set(db: sqlite3.Connection, pragma: str) -> object:
+    """Set a pragma. SQLite does not wait for a writer to change the journal mode, so we do."""
+    while True:
+        try:
+            # An error may come after the first row.
+            return db.execute(f"PRAGMA {pragma}").fetchall()
+        except sqlite3.OperationalError as error:
+            if error.sqlite_errorname != "SQLITE_BUSY":
+                raise
+        db.executescript("BEGIN EXCLUSIVE; ROLLBACK")  # This waits for the writer, or times out.
+
+
+def make_directory(directory: Path) -> None:
+    """Create a directory with its parents, and make each new directory entry durable.
+
+    We fsync even if the directory exists, because its creator may have died before its own fsync.
+    """
+    for parent in reversed([directory, *(it for it in directory.parents if not it.exists())]):
+        parent.mkdir(exist_ok=True)
+        _fsync(parent.parent)
+
+
+def file_prefix(path: str, prefix: str) -> str:
+    """Create the directory of a store, and return the start of the paths of all its files."""
+    if "/" in prefix or "\0" in prefix:
+        raise ValueError("a prefix is the start of a file name")
+    make_directory(Path(path).absolute())
+    return os.path.join(Path(path).absolute(), prefix)
+
+
+def dead_record(
+    task_id: str, context: object, exception: object, task_class: str, attempts: int
+) -> dict[str, Any]:
+    """Return the fields of a dead task."""
+    try:
+        message = str(exception)
+    except Exception:  # `__str__` has raised, and the task must not be lost for that.
+        message = ""
+    names = ("task_id", "task_class", "attempts", "context", "error_class", "error_message")
+    values = (task_id, task_class, attempts, context, type(exception).__qualname__, message)
+    return dict(zip(names, values, strict=True)) | {"failed_at": time.time(), "enqueued_at": None}
+
+
+class Rollback:
+    """This store uses a rollback journal."""
+
+    pragmas: ClassVar[tuple[str, ...]] = ("journal_mode = DELETE", "synchronous = EXTRA")
+    claims: ClassVar[Mapping[str, object]] = {
+        "pending_scope": "all",
+        "fsync_policy": "always",
+        "survives_host_crash": True,
+        "uses_path": True,
+        "multi_thread": False,
+        "fork_safe": False,
+        "any_text": False,
+    }
+
+    def __init__(self, path: str, prefix: str, fsync_frequency: float = 0.0) -> None:
+        file = Path(f"{file_prefix(path, prefix)}db")
+        # We create the file first, because SQLite would let the umask decide its mode.
+        os.close(os.open(file, os.O_RDWR | os.O_CREAT, 0o600))
+        self.db = sqlite3.connect(file, timeout=30.0, isolation_level=None)
+        for pragma in self.pragmas:
+            _set(self.db, pragma)
+        for statement in _TABLES.strip().split("\n"):
+            self.db.execute(statement)
+        _fsync(file.parent)  # SQLite ignores an error of its own fsync of the directory.
+
+    def add_task(
+        self, task: Any, publish_at: float | None = None, task_id: str | None = None
+    ) -> str:
+        new = secrets.token_hex(12) if task_id is None else task_id
+        row = (new, json.dumps(task), publish_at)
+        self.db.execute("INSERT OR REPLACE INTO tasks VALUES (?, ?, ?)", row)
+        return new
+
+    def remove_task(self, task_id: str) -> None:
+        self.db.execute("DELETE FROM tasks WHERE id = ?", (task_id,))
+
+    def pending_tasks(self) -> list[tuple[str, Any, float | None]]:
+        rows = self.db.execute("SELECT * FROM tasks").fetchall()
+        return [(key, json.loads(task), publish_at) for key, task, publish_at in rows]
+
+    def add_dead_task(
+        self, task_id: str, context: Any, exception: object, task_class: str, attempts: int
+    ) -> None:
+        record = json.dumps(dead_record(task_id, context, exception, task_class, attempts))
+        self.db.execute("INSERT INTO dead (id, record) VALUES (?, ?)", (task_id, record))
+
+    def list_dead_tasks(self, limit: int | None = None, offset: int = 0) -> list[Any]:
+        query = "SELECT record FROM dead ORDER BY place LIMIT ? OFFSET ?"
+        rows = self.db.execute(query, (-1 if limit is None else limit, offset)).fetchall()
+        return [json.loads(record) for (record,) in rows]
+
+    def find_dead_task(self, task_id: str) -> Any:
+        return next((it for it in self.list_dead_tasks()[::-1] if it["task_id"] == task_id), None)
+
+    def remove_dead_tasks(self, task_ids: Iterable[str]) -> int:
+        ids = [(task_id,) for task_id in set(task_ids)]
+        self.db.execute("BEGIN IMMEDIATE")  # No other process may remove what we count.
+        with self.db:
+            search = "SELECT 1 FROM dead WHERE id = ?"
+            found = [it for it in ids if self.db.execute(search, it).fetchone()]
+            self.db.executemany("DELETE FROM dead WHERE id = ?", found)
+        return len(found)
+
+    def sync(self) -> None:
+        """Do nothing, because every statement is durable when it returns."""
+
+    def close(self) -> None:
+        self.db.close()
+
+
+class Wal(Rollback):
+    """This store uses a write-ahead log."""
+
+    pragmas: ClassVar[tuple[str, ...]] = ("journal_mode = WAL", "synchronous = FULL")
+
+
+class RollbackFull(Rollback):
+    """This store has SQLite's default setting. Do not copy it, because it fails level 3."""
+
+    pragmas: ClassVar[tuple[str, ...]] = ("journal_mode = DELETE", "synchronous = FULL")

@@ -1,0 +1,160 @@
+"""Defines the file-system models, which say what a crash may keep and what a sync makes durable.
+
+Each model has one of these orders:
+
+    free        Nothing is ordered, which is all that POSIX promises. `portable` adds torn writes
+                and an atomic rename.
+    journal     A crash keeps a prefix of all metadata changes, except that a file's growth into
+                new blocks may come later (ext4).
+    dependency  Metadata changes that share a directory or an inode are ordered (xfs).
+    object      Metadata changes that share a name or an inode are ordered (btrfs).
+    all         Only the process dies, so nothing is lost, but its last write may be cut short.
+    prefix      Everything is ordered. No file system promises that, so it serves for comparison.
+
+A verdict uses `portable`. The models of real file systems say where a bug can happen. Options may
+follow the name of a model, as in `portable+512` or `xfs+lying`:
+
+    512, 1    The device writes this many bytes atomically, instead of 4096.
+    lying     A sync makes nothing durable. Every store must then fail, which tests the oracle.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+from lychgate_conformance.powercut.micro_ops import BLOCK_BYTES, Ack, MicroOp, Sync, SyncFailed
+
+NUL = b"\0"
+
+
+class Order(enum.Enum):
+    """Says how metadata micro-ops are ordered."""
+
+    FREE = "free"
+    JOURNAL = "journal"
+    DEPENDENCY = "dependency"
+    OBJECT = "object"
+    ALL = "all"
+    PREFIX = "prefix"
+
+
+@dataclass(frozen=True, slots=True)
+class Model:
+    """Describes one file-system model. `./dev litmus` compares it with the real file system."""
+
+    name: str
+    order: Order
+    data_before_size: bool = False
+    """If this is true, the bytes of a write are durable before its size."""
+    torn_prefixes: bool = False
+    """If this is true, a file's last unsynced write may end at any byte, with its data
+    or without.
+    """
+    growth_in_floats: bool = False
+    """If this is true, even growth inside an allocated block enters the journal only after
+    writeback.
+    """
+    zero_before_cut: bool = True
+    """If this is true, the tail of the last kept block is zeroed before the smaller size is
+    durable.
+    """
+    cut_is_whole: bool = False
+    """If this is true, the bytes that a truncation changes, and later ones, appear only together
+    with it.
+    """
+    split_cross_rename: bool = False
+    """If this is true, a rename between directories is two independent steps."""
+    replace_flushes: bool = False
+    """If this is true, a rename over an existing name waits for the bytes of what it moves."""
+    replace_allocates: bool = False
+    """If this is true, such a rename waits only for the size of the file, whose bytes may still be
+    NULs.
+    """
+    unit: int = BLOCK_BYTES
+    lying_flush: bool = False
+    hollow_syncs: bool = False
+    """If this is true, the sync of a directory may return 0 and do nothing, after one
+    that failed.
+    """
+
+    def forces(self, sync: Sync, log: Sequence[MicroOp]) -> bool:
+        """Return True if a successful sync makes anything durable. `log` ends at the crash.
+
+        A file system accepts no change after a hollow sync. So if a change follows in the log, the
+        sync cannot have been hollow.
+        """
+        if self.lying_flush or not (sync.hollow and self.hollow_syncs):
+            return not self.lying_flush
+        return any(not isinstance(op, (Ack, Sync, SyncFailed)) for op in log[sync.index + 1 :])
+
+
+PORTABLE = Model(
+    "portable",
+    Order.FREE,
+    torn_prefixes=True,
+    split_cross_rename=True,
+    zero_before_cut=False,
+    hollow_syncs=True,
+)
+
+MODELS: dict[str, Model] = {
+    model.name: model
+    for model in (
+        PORTABLE,
+        # A new block is an unwritten extent until its bytes are there, and its size need not wait
+        # for that. So NULs can appear inside a new length, as `./dev litmus` has measured.
+        Model("ext4-ordered", Order.JOURNAL),
+        Model("xfs", Order.DEPENDENCY, data_before_size=True, growth_in_floats=True),
+        Model(
+            "btrfs",
+            Order.OBJECT,
+            data_before_size=True,
+            growth_in_floats=True,
+            zero_before_cut=False,  # We measured that growing the file again shows the old tail.
+            cut_is_whole=True,
+            split_cross_rename=True,
+            replace_flushes=True,
+            hollow_syncs=True,
+        ),
+        Model("process-kill", Order.ALL),
+        Model("prefix", Order.PREFIX),
+    )
+}
+"""Maps each name to its file-system model."""
+
+FILE_SYSTEMS = {
+    # Before a rename over an existing file, ext4 allocates the new file's blocks (auto_da_alloc).
+    # It need not write them, so the litmus program `replace-no-fsync` has left NULs in the file.
+    "ext4": replace(MODELS["ext4-ordered"], name="ext4", replace_allocates=True),
+    "xfs": MODELS["xfs"],
+    "btrfs": MODELS["btrfs"],
+}
+"""These models say on which real file systems a bug can happen."""
+
+VERDICT_MODELS = {PORTABLE.name: PORTABLE, **FILE_SYSTEMS}
+"""The option `--model` takes these values."""
+
+
+KNOBS: dict[str, dict[str, Any]] = {
+    "512": {"unit": 512},
+    "1": {"unit": 1},
+    "lying": {"lying_flush": True},
+}
+"""Says which fields of a file-system model each option changes."""
+
+
+def find_model(name: str) -> Model:
+    """Return the file-system model for a name such as `xfs+512`. Raise ValueError if unknown."""
+    plain, *knobs = name.split("+")
+    known = MODELS | VERDICT_MODELS
+    if plain not in known:
+        raise ValueError(f"unknown file-system model {plain!r}; choose from {', '.join(known)}")
+    model = known[plain]
+    for knob in knobs:
+        if knob not in KNOBS:
+            raise ValueError(f"unknown option {knob!r} of a model; choose from {', '.join(KNOBS)}")
+        model = replace(model, **KNOBS[knob])
+    return replace(model, name=name)

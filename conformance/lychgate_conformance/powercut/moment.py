@@ -1,0 +1,65 @@
+"""Lists all crash states of one moment of a small run, for the simulator and the litmus programs.
+
+This module has no rule of its own. It asks `timeline` and `listing`, which also give the verdicts.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from lychgate_conformance.powercut.listing import EXHAUSTIVE_MAX, Cuts
+from lychgate_conformance.powercut.micro_ops import Recorder
+from lychgate_conformance.powercut.models import PORTABLE, Model
+from lychgate_conformance.powercut.replay import Cut, Replayer
+from lychgate_conformance.powercut.state import CrashState
+from lychgate_conformance.powercut.timeline import Timeline
+
+
+class Moment:
+    """Stands for a crash after `at` micro-ops, or after all of them."""
+
+    def __init__(self, disk: Recorder, model: Model = PORTABLE, at: int | None = None) -> None:
+        self._at = len(disk.log) if at is None else at
+        self._replay = Replayer(disk)
+        self._timeline = Timeline(self._replay, model)
+
+    def states(self) -> list[CrashState]:
+        """Return every state that the crash may leave."""
+        found: dict[CrashState, CrashState] = {}
+        for state in map(self._replay.files, self._cuts(self._timeline.numbers)):
+            if state.hidden or state not in found:  # A second crash may expose hidden bytes.
+                found[state] = state
+        return list(found.values())
+
+    def contents(self, inode: int) -> set[bytes]:
+        """Return every content that a file may have, whatever happens to its names."""
+        return {self._bytes(inode, cut) for cut in self._cuts(self._replay.of_file[inode])}
+
+    def entries(self, directory: int, *names: str) -> list[dict[str, int]]:
+        """Return every way in which a directory may hold these names, or all of its names."""
+        wanted = [(directory, name) for name in names or self._replay.names[directory]]
+        numbers = {number for it in wanted for number in self._replay.of_entry[it]}
+        return [self._entries(wanted, cut) for cut in self._cuts(numbers)]
+
+    def durable_content(self, inode: int) -> bytes:
+        """Return the content of a file after a crash that loses all that it can."""
+        return self._bytes(inode, self._timeline.losing(self._at, self._replay.of_file[inode]))
+
+    def durable_entries(self, directory: int) -> dict[str, int]:
+        """Return the entries of a directory after a crash that loses all that it can."""
+        wanted = [(directory, name) for name in sorted(self._replay.names[directory])]
+        return self._entries(wanted, self._timeline.losing(self._at, self._timeline.numbers))
+
+    def _cuts(self, numbers: Iterable[int]) -> Iterable[Cut]:
+        part = self._timeline.only(numbers)
+        assert len(part.pending(self._at)) <= EXHAUSTIVE_MAX, "the run is small"
+        return dict.fromkeys(cut for _, cut in Cuts(part, [self._at]))
+
+    def _entries(self, wanted: list[tuple[int, str]], cut: Cut) -> dict[str, int]:
+        found = ((it[1], self._replay.inode_of(it, cut)) for it in wanted)
+        return {name: inode for name, inode in found if inode is not None}
+
+    def _bytes(self, inode: int, cut: Cut) -> bytes:
+        content = self._replay.content(self._replay.image_of(inode, cut))
+        assert isinstance(content, bytes), "the inode is a file"
+        return content

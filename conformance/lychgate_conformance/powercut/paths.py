@@ -1,0 +1,177 @@
+"""Looks up paths on a recorded disk as Linux does, and rejects the changes that Linux rejects."""
+
+from __future__ import annotations
+
+import errno
+import os
+from collections.abc import Iterator
+
+from lychgate_conformance.powercut.micro_ops import (
+    ROOT,
+    MicroOp,
+    Node,
+    OpKind,
+    Recorder,
+    Scope,
+    Sync,
+    SyncFailed,
+    UnitWrite,
+)
+
+_NAME_BYTES_MAX = 255
+_LINKS_MAX = 40
+
+
+def failure(code: int, path: str | None = None) -> OSError:
+    """Return the `OSError` of a failed call."""
+    return OSError(code, os.strerror(code), path)
+
+
+class MountedDisk:
+    """Finds the inodes of a disk by their paths."""
+
+    def __init__(self, disk: Recorder) -> None:
+        self.disk = disk
+        self._dirs: dict[str, int] = {"": ROOT, "/": ROOT}
+        self._nodes_seen = 0
+        self._links = False
+
+    # --- paths ----------------------------------------------------------------------------------
+
+    def parent_of(self, path: str) -> tuple[int, str]:
+        """Return the directory that holds the last part of a path, and that part."""
+        head, _, name = path.rpartition("/")
+        parent = self._dirs.get(head)
+        if parent is None:
+            parent = self._walk(head)
+            if self.disk.nodes[parent].kind is not OpKind.DIR:
+                raise failure(errno.ENOTDIR, path)
+            self._dirs[head] = parent
+        if len(name) > 63 and len(os.fsencode(name)) > _NAME_BYTES_MAX:
+            raise failure(errno.ENAMETOOLONG, path)
+        return parent, name
+
+    def look_up(self, path: str) -> Node | None:
+        """Return what a path names, or None. A symbolic link at its end is not followed."""
+        parent, name = self.parent_of(path)
+        inode = self.disk.nodes[parent].entries.get(name)
+        if inode is None:
+            return self.disk.nodes[parent] if not name else None
+        return self.disk.nodes[inode]
+
+    def _plain(self, path: str) -> str:
+        """Return the path with all symbolic links followed, except in its last part."""
+        head, _, name = path.rpartition("/")
+        return f"{self.resolve(head or '/').rstrip('/')}/{name}"
+
+    def _has_links(self) -> bool:
+        if self._nodes_seen != len(self.disk.nodes):
+            self._nodes_seen = len(self.disk.nodes)
+            self._links = any(node.kind is OpKind.LINK for node in self.disk.nodes.values())
+        return self._links
+
+    def forget_paths(self) -> None:
+        """Clear the cache of paths. Call this when a directory or a symbolic link has moved."""
+        self._dirs = {"": ROOT, "/": ROOT}
+
+    def _walk(self, path: str) -> int:
+        resolved = self.resolve(path)
+        number = ROOT
+        for part in filter(None, resolved.split("/")):
+            node = self.disk.nodes[number]
+            if node.kind is not OpKind.DIR:
+                raise failure(errno.ENOTDIR, path)
+            found = node.entries.get(part)
+            if found is None:
+                raise failure(errno.ENOENT, path)
+            number = found
+        return number
+
+    def resolve(self, path: str) -> str:
+        """Return the path with all symbolic links followed. Missing parts stay as they are."""
+        if not self._has_links() and "/." not in path and "//" not in path and path[:1] == "/":
+            return path.rstrip("/") or "/"
+        todo = [part for part in reversed(path.split("/")) if part and part != "."]
+        done: list[str] = []
+        numbers: list[int | None] = [ROOT]
+        links = 0
+        while todo:
+            part = todo.pop()
+            if part == "..":
+                if done:
+                    done.pop()
+                    numbers.pop()
+                continue
+            number = numbers[-1]
+            found = None if number is None else self.disk.nodes[number].entries.get(part)
+            node = None if found is None else self.disk.nodes[found]
+            if node is not None and node.kind is OpKind.LINK:
+                links += 1
+                if links > _LINKS_MAX:
+                    raise failure(errno.ELOOP, path)
+                if node.target.startswith("/"):
+                    done, numbers = [], [ROOT]
+                todo += [part for part in reversed(node.target.split("/")) if part not in ("", ".")]
+                continue
+            done.append(part)
+            numbers.append(found)
+        return "/" + "/".join(done)
+
+    # --- names ----------------------------------------------------------------------------------
+
+    def rename(self, old: str, new: str) -> None:
+        parent, name = self.parent_of(old)
+        to_parent, to_name = self.parent_of(new)
+        nodes = self.disk.nodes
+        inode = nodes[parent].entries.get(name)
+        if inode is None:
+            raise failure(errno.ENOENT, old)
+        source = nodes[inode]
+        number = nodes[to_parent].entries.get(to_name)
+        target = None if number is None else nodes[number]
+        here, there = f"{self._plain(old)}/", f"{self._plain(new)}/"
+        if here.startswith(there) and source is not target:
+            raise failure(errno.ENOTEMPTY, new)
+        if source.kind is OpKind.DIR:
+            self.forget_paths()
+            if there.startswith(here) and source is not target:
+                raise failure(errno.EINVAL, old)
+        if target is not None and target is not source:
+            if target.kind is OpKind.DIR and source.kind is not OpKind.DIR:
+                raise failure(errno.EISDIR, new)
+            if target.kind is not OpKind.DIR and source.kind is OpKind.DIR:
+                raise failure(errno.ENOTDIR, new)
+            if target.kind is OpKind.DIR and target.entries:
+                raise failure(errno.ENOTEMPTY, new)
+        self.disk.rename(parent, name, to_parent, to_name)
+
+    def unlink(self, path: str) -> None:
+        parent, name = self.parent_of(path)
+        inode = self.disk.nodes[parent].entries.get(name)
+        if inode is None:
+            raise failure(errno.ENOENT if name else errno.EISDIR, path)
+        if self.disk.nodes[inode].kind is OpKind.DIR:
+            raise failure(errno.EISDIR, path)
+        if self.disk.nodes[inode].kind is OpKind.LINK:
+            self.forget_paths()
+        self.disk.unlink(parent, name)
+
+    def make_dir(self, path: str) -> None:
+        parent, name = self.parent_of(path)
+        if not name or name in self.disk.nodes[parent].entries:
+            raise failure(errno.EEXIST, path)
+        self.disk.create(parent, name, OpKind.DIR).mode = 0o700
+
+
+def dirty_units(disk: Recorder, inode: int) -> list[int]:
+    """Return the units of a file that were written since its last sync, even a failed one."""
+    ops = since_sync(disk, inode)
+    return sorted({op.unit for op in ops if isinstance(op, UnitWrite) and op.inode == inode})
+
+
+def since_sync(disk: Recorder, inode: int) -> Iterator[MicroOp]:
+    for op in reversed(disk.log):
+        of_all = isinstance(op, Sync) and op.scope is Scope.ALL
+        if of_all or (isinstance(op, (Sync, SyncFailed)) and op.inode == inode):
+            return
+        yield op

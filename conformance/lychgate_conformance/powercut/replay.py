@@ -1,0 +1,292 @@
+"""Builds the files that one power cut leaves of a recorded run.
+
+A `Cut` describes a crash state in a few numbers: the moment, and the changes that are lost. Nothing
+is built until somebody asks for a path or for all files, and states share the bytes of the files
+in which they agree. Which cuts a file system allows is the subject of `timeline`.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+from lychgate_conformance.powercut.micro_ops import (
+    NO_NAME,
+    ROOT,
+    Ack,
+    Change,
+    DataOp,
+    EntryAdd,
+    EntryDrop,
+    EntryOp,
+    MicroOp,
+    OpKind,
+    Recorder,
+    Rename,
+    SizeSet,
+    UnitWrite,
+)
+from lychgate_conformance.powercut.models import NUL
+from lychgate_conformance.powercut.state import Content, CrashState, content_of, groups_of
+
+Entry = tuple[int, str]
+"""An entry is a directory and a name in it."""
+
+_CACHE_BYTES = 64 << 20
+
+
+class Tear(NamedTuple):
+    """Only the first `length` bytes of the write with this call number have reached the disk."""
+
+    call: int
+    length: int
+
+
+class Cut(NamedTuple):
+    """Describes a crash after `at` micro-ops. `lost` holds positions in `Replayer.changes`."""
+
+    at: int
+    lost: frozenset[int] = frozenset()
+    tear: Tear | None = None
+
+
+class Image(NamedTuple):
+    """Describes an inode after a crash: it has its first `length` changes, except for `lost`."""
+
+    inode: int
+    length: int = 0
+    lost: frozenset[int] = frozenset()
+    tear: Tear | None = None
+    mode: int | None = None
+
+
+class Replayer:
+    """Indexes the changes of a recording by the file or the directory entry that they change."""
+
+    def __init__(self, disk: Recorder) -> None:
+        self.disk = disk
+        self.changes = [it for op in disk.log if isinstance(op, Change) for it in _halves(op)]
+        self.moments = [0, *(end for _, end in calls(disk.log))]
+        """These are the lengths of the log between two calls."""
+        self.reports = [op.index + 1 for op in disk.log if isinstance(op, Ack)]
+        """These are the moments just after each acknowledgement."""
+        self.of_file: defaultdict[int, list[int]] = defaultdict(list)
+        self.of_entry: defaultdict[Entry, list[int]] = defaultdict(list)
+        self._indexes = [op.index for op in self.changes]
+        self._sizes: defaultdict[int, list[int]] = defaultdict(list)
+        self._pages: defaultdict[int, dict[int, list[int]]] = defaultdict(dict)
+        self.names = {n: set(it.base_entries) for n, it in disk.nodes.items()}
+        """This holds every name that a directory has ever had."""
+        self.bytes_built = 0
+        """This measures the work that was done, for callers with a budget."""
+        self._built: dict[Image, tuple[bytes, bytes]] = {}
+        self._built_bytes = 0
+        for number, op in enumerate(self.changes):
+            if isinstance(op, DataOp):
+                self.of_file[op.inode].append(number)
+            if isinstance(op, SizeSet):
+                self._sizes[op.inode].append(number)
+            elif isinstance(op, UnitWrite):
+                self._pages[op.inode].setdefault(op.unit, []).append(number)
+            for directory, name in entries(op):
+                self.of_entry[directory, name].append(number)
+                self.names[directory].add(name)
+
+    def issued(self, at: int) -> int:
+        """Return the number of changes that the program had made by a moment."""
+        return bisect_left(self._indexes, at)
+
+    def reported(self, at: int) -> int:
+        """Return the number of acknowledgements that the program had given by a moment."""
+        return bisect_right(self.reports, at)
+
+    def end_of(self, number: int) -> int:
+        """Return the moment just after the call that made a change."""
+        return self.moments[bisect_right(self.moments, self._indexes[number])]
+
+    # --- names ----------------------------------------------------------------------------------
+
+    def look_up(self, path: str, cut: Cut) -> Image | None:
+        """Return what a path names after a crash, or None. Symbolic links are not followed."""
+        inode: int | None = ROOT
+        for name in path.split("/"):
+            inode = None if inode is None else self.inode_of((inode, name), cut)
+        return None if inode is None else self.image_of(inode, cut)
+
+    def image_of(self, inode: int, cut: Cut) -> Image:
+        """Return an inode as a crash leaves it, even if it has no name then."""
+        return self._image(inode, cut, {it for it in cut.lost if self.changes[it].inode == inode})
+
+    def inode_of(self, entry: Entry, cut: Cut) -> int | None:
+        """Go back to the last change that gave the name to an inode, and see if it was undone."""
+        found = self.disk.nodes[entry[0]].base_entries.get(entry[1])
+        dropped = set()
+        for number in _backwards(self.of_entry.get(entry, []), self.issued(cut.at)):
+            op = self.changes[number]
+            if number in cut.lost:
+                continue
+            assert isinstance(op, EntryOp), "only these change an entry"
+            if (named := _named_by(op, entry)) is not None:
+                found = named
+                break
+            dropped.add(op.inode)
+        return None if found in dropped else found
+
+    def tree(self, cut: Cut) -> dict[str, Image]:
+        """Return every path that exists after a crash, in sorted order."""
+        lost: defaultdict[int, set[int]] = defaultdict(set)
+        for number in cut.lost:
+            lost[self.changes[number].inode].add(number)
+        found = {}
+        todo: list[tuple[str, tuple[int, ...]]] = [("", (ROOT,))]
+        while todo:
+            prefix, way = todo.pop()
+            for name in self.names[way[-1]]:
+                inode = self.inode_of((way[-1], name), cut)
+                if inode is None or inode in way:  # Half a rename may put a directory in itself.
+                    continue
+                found[prefix + name] = self._image(inode, cut, lost[inode])
+                if self.disk.nodes[inode].kind is OpKind.DIR:
+                    todo.append((f"{prefix}{name}/", (*way, inode)))
+        return dict(sorted(found.items()))
+
+    # --- bytes ----------------------------------------------------------------------------------
+
+    def _image(self, inode: int, cut: Cut, lost: set[int]) -> Image:
+        own = self.of_file.get(inode, [])
+        length = bisect_left(own, self.issued(cut.at))
+        while length and own[length - 1] in lost:
+            length -= 1
+        last = own[length - 1] if length else -1
+        holes = frozenset(it for it in lost if it < last and isinstance(self.changes[it], DataOp))
+        is_torn = cut.tear is not None and self.disk.writes[cut.tear.call].inode == inode
+        mode = None
+        for since, recorded in self.disk.nodes[inode].recorded_modes:
+            mode = recorded if mode is None or since < cut.at else mode
+        return Image(inode, length, holes, cut.tear if is_torn else None, mode)
+
+    def _last_kept(self, numbers: list[int], image: Image) -> Change | None:
+        end = self.of_file[image.inode][image.length - 1] + 1 if image.length else 0
+        kept = (it for it in _backwards(numbers, end) if it not in image.lost)
+        return next((self.changes[it] for it in kept), None)
+
+    def size(self, image: Image) -> int:
+        """Return the size of a file in bytes, without building it."""
+        op = self._last_kept(self._sizes[image.inode], image)
+        size = op.size if isinstance(op, SizeSet) else self.disk.nodes[image.inode].base_size
+        if image.tear is None:
+            return size
+        write = self.disk.writes[image.tear.call]
+        return min(size, max(write.before, write.offset + image.tear.length))
+
+    def content(self, image: Image) -> Content:
+        """Return the bytes of a file, or what else the inode is."""
+        node = self.disk.nodes[image.inode]
+        return self._bytes(image)[0] if node.kind is OpKind.FILE else content_of(node)
+
+    def _bytes(self, image: Image) -> tuple[bytes, bytes]:
+        """Return the content of a file, and what its blocks hold beyond its end."""
+        node = self.disk.nodes[image.inode]
+        if not image.length:
+            return node.base_raw[: node.base_size], node.base_raw[node.base_size :]
+        found = self._built.pop(image, None)
+        if found is None:
+            found = self._build(image)
+            self.bytes_built += len(found[0])
+            self._built_bytes += sum(map(len, found)) + self.disk.unit
+        while self._built and self._built_bytes > _CACHE_BYTES:
+            oldest = self._built.pop(next(iter(self._built)))
+            self._built_bytes -= sum(map(len, oldest)) + self.disk.unit
+        self._built[image] = found
+        return found
+
+    def _build(self, image: Image) -> tuple[bytes, bytes]:
+        unit, size = self.disk.unit, self.size(image)
+        raw = bytearray(self.disk.nodes[image.inode].base_raw.ljust(size, NUL))
+        for page, numbers in self._pages[image.inode].items():
+            op = self._last_kept(numbers, image)
+            if isinstance(op, UnitWrite):
+                raw.extend(bytes(max(0, page * unit - len(raw))))
+                raw[page * unit : (page + 1) * unit] = op.data.ljust(unit, NUL)
+        if image.tear is not None:
+            write = self.disk.writes[image.tear.call]
+            start, old = write.offset + image.tear.length, write.old[image.tear.length :]
+            raw[start : start + len(old)] = old
+        view = memoryview(raw)
+        return bytes(view[:size]), bytes(view[size:]).rstrip(NUL)
+
+    def files(self, cut: Cut) -> CrashState:
+        """Return all files as a crash leaves them."""
+        return self.files_of(self.tree(cut))
+
+    def files_of(self, tree: dict[str, Image]) -> CrashState:
+        """Return the files of a tree."""
+        contents, hidden = [], {}
+        modes = {path: it.mode for path, it in tree.items() if it.mode is not None}
+        for path, image in tree.items():
+            node = self.disk.nodes[image.inode]
+            contents.append(self.content(image))
+            if node.kind is OpKind.FILE and (tail := self._bytes(image)[1]):
+                hidden[path] = tail
+        groups = groups_of(it.inode for it in tree.values())
+        return CrashState(tuple(tree), tuple(contents), groups, hidden, modes)
+
+    def disk_at(self, at: int, inodes: Collection[int] | None = None) -> Recorder:
+        """Return the disk as all processes saw it at a moment, or only some of its inodes."""
+        disk, cut = Recorder(self.disk.unit), Cut(at)
+        disk.log, disk.writes, disk.nodes = self.disk.log[:at], self.disk.writes, {}
+        shown = self.disk.nodes if inodes is None else inodes
+        for number in sorted(shown):
+            named = ((it, self.inode_of((number, it), cut)) for it in sorted(self.names[number]))
+            content = self.content(self._image(number, cut, set()))
+            disk.nodes[number] = replace(
+                self.disk.nodes[number],
+                data=bytearray(content if isinstance(content, bytes) else b""),
+                entries={name: it for name, it in named if it is not None and it in shown},
+            )
+        return disk
+
+
+def calls(log: Sequence[MicroOp]) -> Iterator[tuple[int, int]]:
+    """Yield the start and end of each call's micro-ops. An acknowledgement counts on its own."""
+    begin = 0
+    for end in range(1, len(log) + 1):
+        last = end == len(log) or log[end].call != log[begin].call
+        if last or isinstance(log[end - 1], Ack) or isinstance(log[end], Ack):
+            yield begin, end
+            begin = end
+
+
+def entries(op: Change) -> list[Entry]:
+    """Return the directory entries that a change adds or removes."""
+    if isinstance(op, DataOp):
+        return []
+    found = [(op.parent, op.name)] if op.name != NO_NAME else []
+    return [*found, (op.to_parent, op.to_name)] if isinstance(op, Rename) else found
+
+
+def _named_by(op: EntryOp, entry: Entry) -> int | None:
+    """Return the inode that a change puts into an entry, or None if it clears the entry."""
+    if isinstance(op, Rename) and entry == (op.to_parent, op.to_name):
+        return op.inode
+    if isinstance(op, Rename):
+        return op.replaced if op.exchanges else None
+    return op.inode if isinstance(op, EntryAdd) else None
+
+
+def _halves(op: Change) -> list[Change]:
+    """Split a rename between directories, because each directory may be durable alone."""
+    if not isinstance(op, Rename) or op.parent == op.to_parent:
+        return [op]
+    added = replace(op, name=NO_NAME, exchanges=False)
+    if op.exchanges and op.replaced is not None:
+        return [added, EntryAdd(op.index, op.call, op.parent, op.name, op.replaced)]
+    return [added, EntryDrop(op.index, op.call, op.parent, op.name, op.inode)]
+
+
+def _backwards(numbers: list[int], end: int) -> Iterator[int]:
+    """Yield the numbers of a sorted list that are less than `end`, the greatest first."""
+    return (numbers[place] for place in reversed(range(bisect_left(numbers, end))))

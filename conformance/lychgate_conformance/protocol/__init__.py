@@ -1,1 +1,0 @@
-"""The suite talks to a backend in its own process, in another one, or behind an adapter."""
