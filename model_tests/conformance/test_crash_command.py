@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import re
 import shlex
 import shutil
 import subprocess
@@ -54,37 +53,48 @@ def _program(sync: str = "", sync_directory: str = "") -> list[str]:
 def test_a_finding_names_the_calls_and_the_fix(
     place: Path, capfd: pytest.CaptureFixture[str]
 ) -> None:
-    page = place.parent / "page.html"
     kept = place.parent / "kept"
-    assert main(["crash", "--page", str(page), "--keep", str(kept), "--", *_program()]) == 1
+    assert main(["crash", "--keep", str(kept), "--", *_program()]) == 1
     out, err = capfd.readouterr()
-    assert out.startswith("f may be OLD after a power cut.\n  This can happen on ext4, xfs and")
-    assert "f may be EMPTY, CUT OFF or DAMAGED after a power cut.\n  This can happen on ext4" in out
-    assert "Add fsync of the directory '.' before the report 'saved'." in out
-    assert "Add fsync(f.tmp) before call 3." in out and "3  rename f.tmp -> f" in out
+    assert out.splitlines()[:4] == [
+        "f may be left like this after a power cut:",
+        "  f is empty. This can happen on xfs.",
+        "  f is neither the old nor the new version. This can happen on ext4.",
+        "  f is an old version. This can happen on ext4, xfs and btrfs.",
+    ]
+    assert "3  rename f.tmp -> f" in out and str(kept / "1") in out
+    assert "Add fsync(f.tmp) before call 3, and fsync of the directory '.' before the report" in out
     assert err.index("changes the real files") < err.index("saved")
-    assert (kept / "1" / "f").read_text() == "old"
-    html = page.read_text("utf-8")
-    assert "f is OLD" in html
-    assert f"--replay {kept}/1" in html, "the page must not suggest to run the program again"
-    assert html.index("call 3: <code>rename") < html.index("lacks this call here: fsync of the dir")
+    assert [it.name for it in kept.iterdir()] == ["1"] and (kept / "1" / "f").read_text() == ""
 
 
-def test_a_finding_can_be_replayed_without_the_program(
+def test_a_fix_for_one_of_many_files_says_so(
     place: Path, capfd: pytest.CaptureFixture[str]
 ) -> None:
-    """The replay shows the same finding although the real files have changed."""
-    assert main(["crash", "--", *_program()]) == 1
-    first, second = re.findall(r"(?m)^f may.*$", shown := capfd.readouterr().out)
-    _, *words = shlex.split(shown.rpartition("replay: ")[2].partition("\n")[0])
-    assert main(words) == 1
-    again = capfd.readouterr().out
-    assert second in again and first not in again
-    for checker, code in (("test -s f", 1), ("test -e f", 0)):
-        assert main([*words, "--check", checker]) == code
-    shutil.rmtree(Path(words[-1]).parent)
-    assert main(words) == 2
-    assert "is not a finding that `lychgate crash` has kept" in capfd.readouterr().err
+    script = "for n in 1 2 3; do echo $n > t; mv t g$n; done"
+    assert main(["crash", "--json", "--", "sh", "-c", script]) == 1
+    (finding,) = json.loads(capfd.readouterr().out)["findings"]
+    assert finding["paths"] == ["g1", "g2", "g3"] and finding["missing_syncs"] == []
+    assert "crash states of g1" in finding["suggested_fix"]
+    assert "Each of the other files needs the same" in finding["suggested_fix"]
+
+
+@pytest.mark.parametrize(
+    ("before", "script"),
+    [
+        ("true", "fallocate -l 512M segment"),
+        ("true", "truncate -s 100G segment"),
+        ("true", "echo x | dd of=segment bs=1M seek=512 conv=notrunc"),
+        ("true", "for n in $(seq 40); do truncate -s +1M segment; done"),
+        ("truncate -s 100M segment", "echo x >> f"),
+    ],
+)
+def test_reserved_space_is_refused_with_the_name_of_its_file(
+    before: str, script: str, place: Path, capfd: pytest.CaptureFixture[str]
+) -> None:
+    subprocess.run(before, shell=True, check=True)
+    assert main(["crash", "--", "sh", "-c", script]) == 2
+    assert "not measured: segment is " in capfd.readouterr().err
 
 
 def test_the_suggested_fix_helps(place: Path, capfd: pytest.CaptureFixture[str]) -> None:
@@ -100,10 +110,9 @@ def test_a_checker_judges_the_reports(place: Path, capfd: pytest.CaptureFixture[
         '[ -z "$LYCHGATE_REPORTED" ] || [ "$(cat f)" = new ] || { echo "lost"; exit 1; }'
     )
     words = ["crash", "--check", f"sh {check}", "--"]
-    page = place.parent / "page.html"
-    assert main([*words[:-1], "--page", str(page), "--", *_program(SYNC)]) == 1
-    assert "The checker says: lost" in page.read_text("utf-8")
-    assert "Power is cut after the report 'saved'" in capfd.readouterr().out
+    assert main([*words, *_program(SYNC)]) == 1
+    out = capfd.readouterr().out
+    assert "The checker says: lost" in out and "Power is cut after the report 'saved'" in out
     (place / "f").write_text("old")
     assert main([*words, *_program(SYNC, SYNC_DIRECTORY)]) == 0
 
@@ -144,7 +153,7 @@ def test_sqlite_raises_no_false_alarm(place: Path, capfd: pytest.CaptureFixture[
         "    print(order, flush=True)\n"
     )
     assert main(["crash", "--", sys.executable, "-c", program]) == 2
-    assert "NOT JUDGED: The program changes shop.db in place" in capfd.readouterr().out
+    assert "Only the program knows whether it can use shop.db" in capfd.readouterr().out
 
 
 @pytest.mark.parametrize(
@@ -185,17 +194,22 @@ GOOD_SAVE = "echo new > t; sync t; mv t f; sync .; "
         ("echo new > t; sync t; mv t f; echo nearly; sync .", [], 1, "'nearly'"),
         ("echo new > t; sync t; mv t f; echo nearly; sync .", ["--success", "^ok"], 0, "No damage"),
         ("echo new > ../t; sync ../t; mv ../t f; sync .", [], 0, "No damage"),
-        ("echo new > ../t; mv ../t f; sync .", [], 1, "f may be EMPTY"),
-        ("echo new > t; sync t; mv t f; (while kill -0 $$; do :; done; sync .) &", [], 1, "OLD"),
+        ("echo new > ../t; mv ../t f; sync .", [], 1, "f is empty"),
+        ("echo new > t; sync t; mv t f; (while kill -0 $$; do :; done; sync .) &", [], 1, "old"),
         ("echo new > t; sync t; mv t f; printf saved; sync .", [], 1, "'saved'"),
-        ("echo new > f; sync f; mv f g; sync .", [], 0, "count as temporary: f"),
-        ("rm f", [], 0, "A removed file that is back"),
-        ("cp f g; rm f; sync g .", [], 1, "f may be LOST"),
-        ("cp f g; sync g .; rm f", [], 0, "No damage"),
-        ("cp f g; : > f; sync f g .", [], 1, "f may be LOST"),
-        ("mkdir d; sync .; mv f d; sync . d", [], 0, "No damage"),
-        ("mv f f.1; echo new >> f; sync f .", [], 0, "No damage"),
-        ("echo new > t; sync t; mv f f.1; mv t f; sync .", [], 1, "f may be MISSING"),
+        ("echo new > f; sync f; mv f g; sync .", [], 2, "UNDECIDED: f may be"),
+        ("rm f", [], 2, "f is back"),
+        ("rm f; sync .", [], 0, "No damage"),
+        ("cp f g; rm f; sync g .", [], 2, "g is empty"),
+        ("echo new >> f; sync f", [], 0, "No damage"),
+        ("echo new >> f; echo ok; rm f; sync .", [], 1, "after the report 'ok'"),
+        ("touch done", [], 1, "done is missing"),
+        ("echo new > t; sync t; mv t f; echo ok; echo old > t; sync t; mv t f", [], 1, "'ok'"),
+        ("printf x | dd of=f conv=notrunc", [], 2, "UNDECIDED: f may be"),
+        ("mkdir d; echo x > d/a; mv d e; sync e/a e .", [], 2, "e/a is empty"),
+        ("mkdir d; sync .; mv f d; sync . d", [], 0, "Each file was judged alone"),
+        ("mv f f.1; echo new >> f; sync f .", [], 1, "f is missing"),
+        ("echo new > t; sync t; mv f f.1; mv t f; sync .", [], 1, "f is missing"),
         ("for n in $(seq 60); do echo $n > g$n; done", [], 1, "with 1 cause"),
         ("echo new > t; sync -f ..; mv t f; sync -f ..", [], 0, "No damage"),
         (GOOD_SAVE, ["--check", "true"], 2, "accepts even an empty directory"),

@@ -9,16 +9,15 @@ import shutil
 import sys
 import tempfile
 import traceback
-from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
 from lychgate_conformance.powercut.models import PORTABLE, VERDICT_MODELS
-from lychgate_conformance.program.checked import RECOVERIES, STATES, judge_by
-from lychgate_conformance.program.checker import CommandChecker
+from lychgate_conformance.powercut.recording import without_memory
+from lychgate_conformance.program.checked import STATES, judge_by
+from lychgate_conformance.program.checker import CommandChecker, moved
 from lychgate_conformance.program.findings import CrashVerdict, finding_lines
 from lychgate_conformance.program.judge import judge
-from lychgate_conformance.program.kept import keep, load
 from lychgate_conformance.program.record import ProgramRun, run_command
 from lychgate_conformance.verdict import NotMeasured
 from lychgate_tools.options import positive
@@ -30,7 +29,7 @@ EXAMPLE = """lychgate crash -- ./save-settings
 
 The program runs once and changes its real files, as it always does. strace records its calls.
 Every line that the program prints counts as a report of success, and so does exit code 0.
-Everything that the program has written before a report must survive a power cut.
+A power cut must leave each file as it was at the last report or at the next one.
 
 A crash state is one way in which a power cut may leave the files. A checker is a command of
 yours that judges crash states. It is started in a directory that holds one crash state, and
@@ -40,7 +39,7 @@ line says what is wrong.
 exit codes:
   0 every changed file and every moment was judged, and no damage was found
   1 a power cut may do damage
-  2 no damage was found, but something was not judged
+  2 only a checker can tell, or something was not judged
   3 this tool has failed
   4 the command line is wrong"""
 
@@ -90,26 +89,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         f"(default: the basic states of every moment, and {STATES:,} more)",
     )
     parser.add_argument(
-        "--recoveries",
-        metavar="N",
-        type=int,
-        default=RECOVERIES,
-        help="also simulate a second power cut during N runs in which the checker repairs the "
-        f"files (default: {RECOVERIES}; 0 turns this off)",
-    )
-    parser.add_argument("--page", metavar="FILE", help="write the first finding as an HTML page")
-    parser.add_argument(
         "--keep",
         metavar="DIR",
         help="keep the crash state of each finding (DIR/1, DIR/2, …) in this new directory "
         "(default: a temporary directory)",
-    )
-    parser.add_argument(
-        "--replay",
-        metavar="DIR/N",
-        type=Path,
-        help="show a kept finding again, without running the program; with --check, let that "
-        "checker judge its crash state",
     )
     parser.set_defaults(adapter=None)
 
@@ -126,7 +109,7 @@ def run(args: argparse.Namespace) -> int:
     if mistake := _mistake(args):
         raise UserError(mistake, ExitCode.USAGE)
     try:
-        return _replay(args) if args.replay else _measure(args)
+        return _measure(args)
     except NotMeasured as error:
         raise UserError(f"not measured: {error}", ExitCode.INCONCLUSIVE) from error
     except MemoryError as error:
@@ -146,8 +129,6 @@ def _mistake(args: argparse.Namespace) -> str:
     """Say what is wrong with the command line, before the program changes anything."""
     if args.keep and Path(args.keep).exists():
         return f"{args.keep} already exists. Give --keep the name of a new directory."
-    if args.recoveries < 0:
-        return "--recoveries must be at least 0"
     if args.check is not None:
         try:
             words = shlex.split(args.check)
@@ -157,10 +138,6 @@ def _mistake(args: argparse.Namespace) -> str:
             return f"the checker {args.check!r} was not found, or is not executable"
     elif args.stays:
         return "--stays needs a checker. Name one with --check."
-    if args.replay:
-        return (
-            "--page must run the program, so it cannot be used with --replay" if args.page else ""
-        )
     if not args.adapter:
         return "name the program after `--`: lychgate crash -- ./save"
     if shutil.which(args.adapter[0]) is None:
@@ -175,24 +152,17 @@ def _measure(args: argparse.Namespace) -> int:
     print(f"The program now runs once, and changes the real files in {files}.", file=sys.stderr)
     sys.stderr.flush()
     done = run_command(args.adapter, files, _echo, args.ignore, args.success)
-    with ExitStack() as stack:
-        with Progress("crash states") as progress:
-            if args.check:
-                checker = CommandChecker(shlex.split(args.check), files, args.stays)
-                stack.enter_context(checker)
-                verdict = judge_by(
-                    checker, done, model, args.states, args.recoveries, progress.update
-                )
-            else:
-                verdict = judge(done, model, args.states, progress.update)
-        _keep(args, verdict)
-        found = _as_json(args, done, verdict)
-        (print_json if args.json else _print)(found)
-        if args.page:
-            _write_page(args, verdict)
-    return {"damage": ExitCode.SHORT, "good": ExitCode.OK}.get(
-        found["verdict"], ExitCode.INCONCLUSIVE
-    )
+    with Progress("crash states") as progress:
+        if args.check:
+            with CommandChecker(shlex.split(args.check), files, args.stays) as checker:
+                verdict = judge_by(checker, done, model, args.states, progress.update)
+        else:
+            verdict = judge(done, model, args.states, progress.update)
+    _keep(args, done, verdict)
+    (print_json if args.json else _print)(_as_json(args, done, verdict))
+    if verdict.findings:
+        return ExitCode.SHORT
+    return ExitCode.INCONCLUSIVE if verdict.not_judged else ExitCode.OK
 
 
 def _echo(data: bytes) -> None:
@@ -200,38 +170,30 @@ def _echo(data: bytes) -> None:
     sys.stderr.flush()
 
 
-def _keep(args: argparse.Namespace, verdict: CrashVerdict) -> None:
-    if not verdict.findings:
+def _keep(args: argparse.Namespace, done: ProgramRun, verdict: CrashVerdict) -> None:
+    """Write the example of each finding into a numbered directory."""
+    findings = verdict.findings + verdict.undecided
+    if not findings:
         return
-    place = Path(args.keep or tempfile.mkdtemp(prefix="lychgate-crash-")).absolute()
-    check = ["--check", args.check] if args.check else []
-    words = ["lychgate", "crash", *check, *(["--stays"] if args.stays else []), "--replay"]
-    for number, finding in enumerate(verdict.findings, 1):
-        finding.replay = shlex.join([*words, f"{place}/{number}"])
-        keep(finding, place / str(number))
-
-
-def _write_page(args: argparse.Namespace, verdict: CrashVerdict) -> None:
-    from lychgate_tools.page import from_program, output  # Most runs need none of these modules.
-
-    if verdict.findings:
-        output.write(from_program.trace_of(verdict.findings[0], args.adapter), Path(args.page))
-        print(f"The first finding was written to {args.page}.", file=sys.stderr)
-    else:
-        print("No damage was found, so no page was written.", file=sys.stderr)
+    base = Path(args.keep or tempfile.mkdtemp(prefix="lychgate-crash-")).absolute()
+    base.mkdir(mode=0o700, parents=True, exist_ok=True)
+    for number, finding in enumerate(findings, 1):
+        place = base / str(number)
+        moved(without_memory(done.replay.files(finding.cut)), done.files, place).write_to(place)
+        finding.kept = str(place)
 
 
 def _as_json(args: argparse.Namespace, done: ProgramRun, verdict: CrashVerdict) -> dict[str, Any]:
-    outcome = "not measured" if verdict.not_judged else "good"
+    outcome = "undecided" if verdict.not_judged else "good"
     return {
         "verdict": "damage" if verdict.findings else outcome,
         "model": args.model,
         "findings": [it.as_json() for it in verdict.findings],
+        "undecided": [it.as_json() for it in verdict.undecided],
         "files_judged": verdict.files,
         "calls": len(done.recording.steps),
         "reports": len(done.replay.reports),
         "crash_states": verdict.states,
-        "during_recovery": verdict.during_recovery,
         "sampled": str(verdict.coverage),
         "not_judged": verdict.not_judged,
         "notes": list(dict.fromkeys(verdict.notes)),
@@ -239,15 +201,12 @@ def _as_json(args: argparse.Namespace, done: ProgramRun, verdict: CrashVerdict) 
     }
 
 
-def _print_finding(finding: dict[str, Any]) -> None:
-    first, *others = map(plain, finding_lines(finding))
-    print(colour(first, "bad"), *others, sep="\n")
-
-
 def _print(found: dict[str, Any]) -> None:
-    for it in found["findings"]:
-        _print_finding(it)
-        print()
+    for it in found["findings"] + found["undecided"]:
+        first, *others = map(plain, finding_lines(it))
+        is_damage = it in found["findings"]
+        print(colour(first, "bad") if is_damage else colour(f"UNDECIDED: {first}", "note"))
+        print(*others, "", sep="\n")
     for note in found["notes"]:
         print(plain(note))
     if found["sampled"]:
@@ -256,30 +215,12 @@ def _print(found: dict[str, Any]) -> None:
         print(colour(f"NOT JUDGED: {plain(reason)}", "note"))
     outcome = {
         "damage": f"Damage was found, with {counted(len(found['findings']), 'cause')},",
-        "not measured": "Not measured, although no damage was found",
+        "undecided": "The run is undecided. No certain damage was found",
         "good": "No damage was found",
     }[found["verdict"]]
     where = "" if found["model"] == PORTABLE.name else f" on {found['model']}"
     size = f"{counted(found['calls'], 'call')}, {counted(found['reports'], 'report')}"
-    again = f", {found['during_recovery']:,} of them during a recovery" * bool(
-        found["during_recovery"]
-    )
     print(
-        f"{outcome} in {counted(found['crash_states'], 'crash state')}{where}{again} "
+        f"{outcome} in {counted(found['crash_states'], 'crash state')}{where} "
         f"({counted(found['files_judged'], 'changed file')}, {size})."
     )
-
-
-def _replay(args: argparse.Namespace) -> int:
-    place = args.replay.absolute()
-    finding, question, files = load(place)
-    if not args.check:
-        (print_json if args.json else _print_finding)(finding)
-        return ExitCode.SHORT
-    with CommandChecker(shlex.split(args.check), files, args.stays) as checker:
-        problem = checker.problem(question)
-    if args.json:
-        print_json({"problem": problem})
-    else:
-        print(plain(problem) or "The checker accepts this crash state.")
-    return ExitCode.SHORT if problem else ExitCode.OK

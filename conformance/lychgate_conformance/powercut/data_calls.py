@@ -44,10 +44,6 @@ def open_(effects: Effects, call: Syscall) -> None:
     file = _opened_file(effects, call, path, flags)
     if "O_TRUNC" in flags:
         effects.truncate(file, 0)
-    if file.inode is not None and "O_WRONLY" not in flags:
-        effects.first_read.setdefault(file.inode, len(effects.disk.log))
-    if file.inode is not None and "O_APPEND" in flags:
-        effects.appended.add(file.inode)
     opened = Opened(file, "O_APPEND" in flags, bool(flags & {"O_SYNC", "O_DSYNC"}), path)
     effects.open_as(call, opened, "O_CLOEXEC" in flags)
 

@@ -19,6 +19,11 @@ from lychgate_conformance.powercut.outside import KnownFile, OutsideFiles
 from lychgate_conformance.powercut.paths import failure
 from lychgate_conformance.powercut.strace import RecordingError, Syscall, descriptor_of, path_of
 from lychgate_conformance.powercut.syscalls import files_of
+from lychgate_conformance.verdict import NotMeasured
+
+UNWRITTEN_MAX = 32 << 20
+"""Every crash state holds all bytes of its files, also those that were only reserved, so we refuse
+files with more unwritten bytes than this."""
 
 _LINKS_MAX = 40
 _OWN_DESCRIPTOR = re.compile(r"/(?:proc/(?:self|thread-self|\d+)|dev)/fd/(\d+)")
@@ -29,6 +34,17 @@ class NotUnderstood(RecordingError):
 
     def __init__(self, call: Syscall, why: str) -> None:
         super().__init__(f"{call.name} (line {call.line} of the trace): {why}")
+
+
+class TooMuchReserved(NotMeasured):
+    """A file is far larger than the data in it, so its crash states would take too long."""
+
+    def __init__(self, name: str, size: int) -> None:
+        super().__init__(
+            f"{name} is {size >> 20:,} MiB large, but most of that space is only reserved. Crash "
+            f"states can be built for at most {UNWRITTEN_MAX >> 20} MiB of unwritten space in all. "
+            "Configure the program to use smaller files, or not to preallocate them"
+        )
 
 
 class Effects:
@@ -47,10 +63,8 @@ class Effects:
         """Maps each directory whose fsync has failed to the length of the log at that time."""
         self.special: set[str] = set()
         """These are the paths of sockets and FIFOs in the world. No crash state contains them."""
-        self.first_read: dict[int, int] = {}
-        """Maps each file that was opened for reading to the length of the log at that time."""
-        self.appended: set[int] = set()
-        """These files were opened with O_APPEND."""
+        self._unwritten = 0
+        """By this many bytes the files have grown more than the program has written."""
         self._real_link = functools.cache(_real_link)
 
     # --- paths --------------------------------------------------------------------------------
@@ -183,6 +197,8 @@ class Effects:
             if opened.synchronous and file.durable == at:
                 file.sync()
             return
+        size = max(len(self.disk.nodes[file.inode].data), at + len(data))
+        self._count_unwritten(file.inode, size, len(data))
         self.disk.write(file.inode, at, data)
         if opened.synchronous and data:
             self.disk.sync(Scope.DATA, file.inode, span=range(at, at + len(data)))
@@ -191,7 +207,15 @@ class Effects:
         if file.inode is None:
             file.truncate(size)
         elif size or self.disk.nodes[file.inode].data:
+            self._count_unwritten(file.inode, size, 0)
             self.disk.truncate(file.inode, size)
+
+    def _count_unwritten(self, inode: int, size: int, written: int) -> None:
+        """Raise TooMuchReserved before a file gets a size that the written bytes do not explain."""
+        node = self.disk.nodes[inode]
+        self._unwritten = max(0, self._unwritten + size - len(node.data) - written)
+        if self._unwritten > UNWRITTEN_MAX:
+            raise TooMuchReserved(node.first_name, size)
 
     def create(
         self, call: Syscall, path: str, kind: OpKind, mode: int, target: str = ""

@@ -46,6 +46,10 @@ class Fix:
     is_cut_short: bool = False
     """This says whether more syncs would help, and the search has only reached its limit."""
 
+    @property
+    def helps(self) -> bool:
+        return self.left is None or self.is_cut_short
+
 
 def blame(timeline: Timeline, cut: Cut, is_bad: IsBad) -> Blame:
     """Shrink a bad crash state, and name the sync that rules it out."""

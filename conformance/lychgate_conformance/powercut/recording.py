@@ -15,6 +15,7 @@ unseen has changed them, so the recording cannot be trusted.
 
 from __future__ import annotations
 
+import errno
 import os
 import stat
 from bisect import bisect_left, bisect_right
@@ -26,7 +27,7 @@ from pathlib import Path
 from lychgate_conformance.capabilities import REBUILT
 from lychgate_conformance.powercut.calls import apply
 from lychgate_conformance.powercut.descriptors import Inherited, Processes
-from lychgate_conformance.powercut.effects import Effects
+from lychgate_conformance.powercut.effects import UNWRITTEN_MAX, Effects, TooMuchReserved
 from lychgate_conformance.powercut.mapped import MappedEvent, apply_mapped
 from lychgate_conformance.powercut.micro_ops import Recorder, Sync
 from lychgate_conformance.powercut.state import (
@@ -92,10 +93,6 @@ class Recording:
     """The store rebuilds files with these suffixes on opening."""
     elsewhere: list[str] = field(default_factory=list)
     """These are the files outside the world that the run has changed."""
-    first_read: dict[int, int] = field(default_factory=dict)
-    """Maps each file that was opened for reading to the length of the log at that time."""
-    appended: set[int] = field(default_factory=set)
-    """These files were opened with O_APPEND."""
 
     def step_of(self, index: int) -> Step | None:
         """Return the call that a micro-op came from."""
@@ -137,7 +134,8 @@ def record(
     processes may change the paths that `is_ignored` accepts. If the process `reports_exit` ends
     with exit code 0, that is an acknowledgement, and so is a last line without a newline.
 
-    Raise RecordingError if the trace cannot be followed.
+    Raise RecordingError if the trace cannot be followed, and TooMuchReserved if the program
+    preallocates large files.
     """
     effects = Effects(start.mount(), str(world), Processes(events, directory))
     effects.rebuilt, effects.follows_maps = rebuilt, mapped is not None
@@ -189,7 +187,6 @@ def record(
                     found.steps.append(step)
     effects.outside.finish(str(world))
     found.elsewhere = effects.outside.changed()
-    found.first_read, found.appended = effects.first_read, effects.appended
     if is_there:
         _compare(effects, world, is_ignored)
     return found
@@ -314,7 +311,8 @@ def snapshot(world: Path) -> CrashState:
     """Return the crash state of a real directory. Symbolic links are not followed.
 
     Sockets, FIFOs and devices hold no data, so only their names are noted. Nothing opens them,
-    since whatever opens a FIFO waits for its other end.
+    since whatever opens a FIFO waits for its other end. Raise TooMuchReserved for a file that is
+    large and mostly unwritten.
     """
     contents: dict[str, Content] = {}
     inodes: dict[str, tuple[int, int]] = {}
@@ -353,7 +351,25 @@ def _bytes_of(path: str) -> bytes:
     with open(fd, "rb") as file:
         if not stat.S_ISREG(os.fstat(fd).st_mode):
             raise Unexplained(f"{path} is not a regular file")
+        size = os.fstat(fd).st_size
+        if size > UNWRITTEN_MAX and size - _written_bytes(fd) > UNWRITTEN_MAX:
+            raise TooMuchReserved(os.path.basename(path), size)
+        os.lseek(fd, 0, os.SEEK_SET)
         return file.read()
+
+
+def _written_bytes(fd: int) -> int:
+    """Return the size of a file without its holes and its preallocated space."""
+    total = end = 0
+    while True:
+        try:
+            start = os.lseek(fd, end, os.SEEK_DATA)
+        except OSError as error:
+            if error.errno == errno.ENXIO:  # No data follows.
+                return total
+            raise
+        end = os.lseek(fd, start, os.SEEK_HOLE)
+        total += end - start
 
 
 def without_memory(crash_state: CrashState, rebuilt: tuple[str, ...] = REBUILT) -> CrashState:

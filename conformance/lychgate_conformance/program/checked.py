@@ -1,9 +1,7 @@
 """Judges the crash states of a run with a checker that the user supplies.
 
 The checker itself is tested too: it must accept the files as the program left them, must not read
-the real files, and must reject a directory that is obviously ruined. A checker that opens a
-database also repairs it. Some of these recoveries are therefore recorded, and a second power cut is
-simulated during them. What was reported before the first power cut must survive the second.
+the real files, and must reject a directory that is obviously ruined.
 """
 
 from __future__ import annotations
@@ -12,7 +10,7 @@ import re
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from dataclasses import replace
-from itertools import chain, islice, zip_longest
+from itertools import chain, islice
 
 from lychgate_conformance.powercut.fix import Blame, Fix, blame, can_happen, prove, suggest
 from lychgate_conformance.powercut.listing import Coverage, Identities, Listing, moments_of
@@ -22,17 +20,17 @@ from lychgate_conformance.powercut.replay import Cut
 from lychgate_conformance.powercut.state import crash_state_of
 from lychgate_conformance.powercut.timeline import Timeline
 from lychgate_conformance.program.checker import CommandChecker, Question
-from lychgate_conformance.program.findings import CrashVerdict, Finding, short, some
+from lychgate_conformance.program.findings import CrashVerdict, Finding, Outcome, short, some
 from lychgate_conformance.program.record import ProgramRun
-from lychgate_conformance.program.versions import histories
+from lychgate_conformance.program.rule import changed_files
 from lychgate_conformance.verdict import NotMeasured
 
 STATES = 1000
 """By default, a checker sees the basic states of every moment, and this many other states."""
-RECOVERIES = 6
 
 _BAD_MAX = 300
 _KINDS_MAX = 12
+_OUTCOMES_SHOWN = 3
 _SYNCS_MAX = 20
 
 
@@ -41,7 +39,6 @@ def judge_by(
     run: ProgramRun,
     model: Model = PORTABLE,
     most: int | None = None,
-    recoveries: int = RECOVERIES,
     progress: Callable[[int], object] = int,
 ) -> CrashVerdict:
     """Show the crash states of a run to a checker: at most `most` of them, if that is given.
@@ -54,26 +51,21 @@ def judge_by(
         verdict.states += 1
         progress(verdict.states)
 
-    first = _Checked(checker, run, model, most, count)
-    if not first.paths:
+    checked = _Checked(checker, run, model, most, count)
+    if not checked.paths:
         verdict.not_judged.append(f"The program changed no file in {run.files}.")
         return verdict.complete(run)
-    last = first.question(Cut(len(run.replay.disk.log)))
+    last = checked.question(Cut(len(run.replay.disk.log)))
     if problem := checker.problem(last):
         raise NotMeasured(f"the checker rejects the files even without a power cut: {problem}")
-    if real := sorted(checker.real_files_opened(last).intersection(first.paths)):
+    if real := sorted(checker.real_files_opened(last).intersection(checked.paths)):
         raise NotMeasured(
             f"the checker opens the real {some(real)} in {run.files}, and not the crash state. "
             "Make it use relative paths or, with --stays, the `path` of each request"
         )
-    verdict.files, verdict.coverage = len(first.paths), first.search()
-    verdict.findings = first.findings()
-    if not verdict.findings:
-        before = verdict.states
-        for cut in first.repaired_states(recoveries):
-            _crash_recovery(first, cut, (most or STATES) // 2 // recoveries + 1, verdict)
-        verdict.during_recovery = verdict.states - before
-    if not verdict.findings and not any(map(checker.problem, _ruined(last, first.paths))):
+    verdict.files, verdict.coverage = len(checked.paths), checked.search()
+    verdict.findings = checked.findings()
+    if not verdict.findings and not any(map(checker.problem, _ruined(last, checked.paths))):
         verdict.not_judged.append(
             "The checker accepts even an empty directory, and files that are empty or full of "
             "garbage. Make it read the files of the crash state."
@@ -92,25 +84,6 @@ def _ruined(last: Question, changed: list[str]) -> Iterator[Question]:
         yield last._replace(files=replace(last.files, contents=contents))
 
 
-def _crash_recovery(first: _Checked, cut: Cut, most: int, verdict: CrashVerdict) -> None:
-    """Record the checker's recovery from one crash state, and judge its own crash states."""
-    try:
-        run = first.checker.recovery(first.question(cut), first.run.is_ignored)
-    except NotMeasured as error:
-        verdict.notes.append(f"A power cut during a recovery was not tried, because {error}.")
-        return
-    second = _Checked(first.checker, run, first.model, most, first.count)
-    second.search()
-    known = {_kind(it.problem) for it in verdict.findings}
-    for finding in second.findings():
-        if _kind(finding.problem) not in known:
-            files = first.question(cut).files
-            same = first.file_systems([cut], lambda it: first.question(it).files == files)
-            finding.file_systems = [it for it in finding.file_systems if it in same]
-            finding.first_cut = first.run, cut
-            verdict.findings.append(finding)
-
-
 def _kind(problem: str) -> str:
     """Return a checker's message without what differs from state to state."""
     return re.sub(r"\d+|'[^']*'|\"[^\"]*\"|\[.*\]", "", problem)
@@ -127,16 +100,14 @@ class _Checked:
         most: int | None,
         count: Callable[[], None],
     ) -> None:
-        self.checker, self.run, self.model, self.count = checker, run, model, count
+        self.checker, self.run, self.count = checker, run, count
         self._most = most
-        files = [it for it in histories(run.replay).values() if not run.is_ignored(it.path)]
-        self.paths = [it.path for it in files]
+        self.paths = [it.path for it in changed_files(run.replay) if not run.is_ignored(it.path)]
         self._changes = changes_that_matter(run)
         self._timeline = Timeline(run.replay, model).only(self._changes)
         self._identities = Identities(run.replay)
         self._problems: dict[tuple[int, bytes], str] = {}
         self._bad: list[Cut] = []
-        self._repaired: defaultdict[tuple[str, ...], list[Cut]] = defaultdict(list)
 
     def question(self, cut: Cut) -> Question:
         return Question(without_memory(self.run.replay.files(cut)), self.run.reports(cut.at))
@@ -170,11 +141,9 @@ class _Checked:
                     files = without_memory(self.run.replay.files_of(tree))
                     yield (cut, identity), Question(files, self.run.reports(cut.at))
 
-        for (cut, identity), answer in self.checker.answers(new_questions()):
-            self._problems[identity] = answer.problem
-            if answer.repaired:
-                self._repaired[answer.repaired].append(cut)
-            yield cut, answer.problem
+        for (cut, identity), problem in self.checker.answers(new_questions()):
+            self._problems[identity] = problem
+            yield cut, problem
         yield from known
 
     def search(self) -> Coverage:
@@ -189,15 +158,13 @@ class _Checked:
                 break
         return listing.coverage
 
-    def repaired_states(self, count: int) -> list[Cut]:
-        """Return `count` good states that the checker has repaired, in many different ways."""
-        kinds = (sorted(it, key=lambda cut: -cut.at) for it in self._repaired.values())
-        return list(islice(filter(None, chain.from_iterable(zip_longest(*kinds))), count))
-
     # --- from bad states to findings --------------------------------------------------------------
 
     def findings(self) -> list[Finding]:
-        """Group the bad states by the checker's message, and then the messages by their cause."""
+        """Group the bad states by the checker's message, and then the messages by their cause.
+
+        The findings that can happen on real file systems come first.
+        """
         kinds: defaultdict[str, list[Cut]] = defaultdict(list)
         for cut in self._bad:
             kinds[_kind(self.problem_of(cut))].append(cut)
@@ -212,7 +179,8 @@ class _Checked:
                 )
             found = blame(self._timeline, simplest, self._has_one_of({kind}))
             causes.setdefault(self._cause(found), (found, {}))[1][kind] = cuts
-        return [self._finding(found, own) for found, own in causes.values()]
+        findings = [self._finding(found, own) for found, own in causes.values()]
+        return sorted(findings, key=lambda it: -len(it.outcomes[0].file_systems))
 
     def _has_one_of(self, kinds: set[str]) -> Callable[[Cut], bool]:
         return lambda cut: bool(problem := self.problem_of(cut)) and _kind(problem) in kinds
@@ -223,7 +191,7 @@ class _Checked:
         All states that no sync can prevent share one cause, which is the order of the changes.
         """
         fix = suggest(self._timeline, [found.cut], lambda it: bool(self.problem_of(it)), _SYNCS_MAX)
-        if found.sync is None or (fix.left is not None and not fix.is_cut_short):
+        if found.sync is None or not fix.helps:
             return (None,)
         step = self.run.recording.step_of(found.cut.at - 1)
         return found.sync.scope, "" if step is None else short(step).partition(" ")[0]
@@ -231,19 +199,15 @@ class _Checked:
     def _finding(self, found: Blame, kinds: dict[str, list[Cut]]) -> Finding:
         bad = list(chain.from_iterable(kinds.values()))
         is_bad = self._has_one_of(set(kinds))
-        fix, proof = (Fix((), found.cut), 0) if found.sync is None else self._proven(bad, is_bad)
-        also = [self.problem_of(cuts[0]) for cuts in list(kinds.values())[1:3]]
-        return Finding(
-            problem=f"The checker says: {self.problem_of(found.cut)}",
-            run=self.run,
-            timeline=self._timeline,
-            cut=found.cut,
-            problem_of=self.problem_of,
-            file_systems=self.file_systems([found.cut, *bad], is_bad),
-            fix=fix,
-            proof=proof,
-            cause=f"For the same cause it also says: {'; '.join(also)}" if also else "",
-        )
+        fix, proof = (None, 0) if found.sync is None else self._proven(bad, is_bad)
+        # The example shows the first kind, because `findings` has shrunk a state of that kind.
+        outcomes: list[Outcome] = []
+        for kind, cuts in islice(kinds.items(), _OUTCOMES_SHOWN):
+            shown = cuts[0] if outcomes else found.cut
+            where = self._file_systems([shown, *cuts], self._has_one_of({kind}))
+            outcomes.append(Outcome(f"The checker says: {self.problem_of(shown)}", where))
+        problem = "A power cut may leave files that the checker rejects:"
+        return Finding(problem, outcomes, self.run, found.cut, fix, proof)
 
     def _proven(self, bad: list[Cut], is_bad: Callable[[Cut], bool]) -> tuple[Fix, int]:
         def search_again(timeline: Timeline) -> tuple[list[Cut], int]:
@@ -252,7 +216,7 @@ class _Checked:
 
         return prove(self._timeline, bad, is_bad, search_again, _SYNCS_MAX)
 
-    def file_systems(self, bad: list[Cut], is_bad: Callable[[Cut], bool]) -> list[str]:
+    def _file_systems(self, bad: list[Cut], is_bad: Callable[[Cut], bool]) -> list[str]:
         """Return the file systems that can leave a bad state at the moments of these states."""
         ats = sorted({it.at for it in bad})
         moments = sorted({bad[0].at, *ats[:: len(ats) // 12 + 1], ats[-1]})
@@ -268,6 +232,6 @@ def changes_that_matter(run: ProgramRun) -> set[int]:
     """Return all changes but those that concern only ignored files."""
     ignored: set[int] = set()
     needed: set[int] = set()
-    for path, history in histories(run.replay).items():
-        (ignored if run.is_ignored(path) else needed).update(history.changes)
+    for file in changed_files(run.replay):
+        (ignored if run.is_ignored(file.path) else needed).update(file.changes)
     return set(range(len(run.replay.changes))) - (ignored - needed)

@@ -26,10 +26,9 @@ from pathlib import Path
 from typing import IO, NamedTuple, TypeVar
 
 from lychgate_conformance.blackbox.checker import memory_directory
-from lychgate_conformance.powercut.recording import Unexplained, record, snapshot, without_memory
 from lychgate_conformance.powercut.state import CrashState, Symlink
 from lychgate_conformance.powercut.strace import Syscall, descriptor_of
-from lychgate_conformance.program.record import Ignored, ProgramRun, trace_checker
+from lychgate_conformance.program.record import trace_checker
 from lychgate_conformance.verdict import NotMeasured
 
 _T = TypeVar("_T")
@@ -43,13 +42,6 @@ class Question(NamedTuple):
 
     files: CrashState
     reports: tuple[str, ...]
-
-
-class CheckerAnswer(NamedTuple):
-    problem: str
-    """This says what is wrong. It is empty if the state is good."""
-    repaired: tuple[str, ...] = ()
-    """These are the paths that the checker has changed in a good state."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,9 +87,9 @@ class CommandChecker:
             it.errors.close()
         shutil.rmtree(self._base, ignore_errors=True)
 
-    def answers(self, asked: Iterable[tuple[_T, Question]]) -> Iterator[tuple[_T, CheckerAnswer]]:
-        """Yield the checker's result for each question, in order, with that question's value."""
-        ahead: deque[tuple[_T, Future[CheckerAnswer]]] = deque()
+    def answers(self, asked: Iterable[tuple[_T, Question]]) -> Iterator[tuple[_T, str]]:
+        """Yield each question's value, in order, with what is wrong, or "" for a good state."""
+        ahead: deque[tuple[_T, Future[str]]] = deque()
         for value, question in asked:
             ahead.append((value, self._pool.submit(self._answer, question)))
             if len(ahead) > _AHEAD:
@@ -106,9 +98,9 @@ class CommandChecker:
             yield self._first(ahead)
 
     def problem(self, question: Question) -> str:
-        return next(self.answers([(None, question)]))[1].problem
+        return next(self.answers([(None, question)]))[1]
 
-    def _first(self, ahead: deque[tuple[_T, Future[CheckerAnswer]]]) -> tuple[_T, CheckerAnswer]:
+    def _first(self, ahead: deque[tuple[_T, Future[str]]]) -> tuple[_T, str]:
         value, answer = ahead.popleft()
         try:
             return value, answer.result(LIMIT_S if self._stays else None)
@@ -119,21 +111,18 @@ class CommandChecker:
             ) from error
 
     @contextmanager
-    def _written(self, files: CrashState) -> Iterator[tuple[Path, CrashState]]:
+    def _written(self, files: CrashState) -> Iterator[Path]:
         place = self._base / str(next(self._numbers))
-        files = moved(files, self._real, place)
         try:
-            files.write_to(place)
-            yield place, files
+            moved(files, self._real, place).write_to(place)
+            yield place
         finally:
             shutil.rmtree(place, ignore_errors=True)
 
-    def _answer(self, question: Question) -> CheckerAnswer:
-        with self._written(question.files) as (place, files):
+    def _answer(self, question: Question) -> str:
+        with self._written(question.files) as place:
             problem = (self._ask if self._stays else self._run)(question, place)
-            return CheckerAnswer(
-                problem.replace(f"{place}/", ""), () if problem else _repaired(files, place)
-            )
+            return problem.replace(f"{place}/", "")
 
     def _start(
         self, place: Path | None, env: dict[str, str], errors: IO[bytes]
@@ -194,25 +183,12 @@ class CommandChecker:
         with own.errors:
             return _last_words(process, own.errors)
 
-    # --- under strace ---------------------------------------------------------------------------
-
-    def recovery(self, question: Question, is_ignored: Ignored) -> ProgramRun:
-        """Record what the checker does to a crash state. Its output does not count as reports."""
-        with self._written(question.files) as (place, files):
-            directory = Path.cwd() if self._stays else place
-            env, request = _environment(question, place), _request(question, place)
-            events, mapped = trace_checker(
-                self._words, place, directory, env, request if self._stays else ""
-            )
-            recording = record(events, place, files, [], str(directory), mapped=mapped)
-        return ProgramRun(recording, place, is_ignored, earlier_reports=question.reports)
-
     def real_files_opened(self, question: Question) -> set[str]:
         """Return the paths that the checker opens in the program's own directory."""
-        with self._written(question.files) as (place, _):
+        with self._written(question.files) as place:
             directory = Path.cwd() if self._stays else place
             env, request = _environment(question, place), _request(question, place)
-            events, _ = trace_checker(
+            events = trace_checker(
                 self._words, place, directory, env, request if self._stays else ""
             )
         calls = (it for it in events if isinstance(it, Syscall) and it.worked)
@@ -229,14 +205,6 @@ def moved(files: CrashState, old: Path, new: Path) -> CrashState:
         for it in files.contents
     )
     return replace(files, contents=contents)
-
-
-def _repaired(files: CrashState, place: Path) -> tuple[str, ...]:
-    try:
-        before, after = files.by_path(), without_memory(snapshot(place)).by_path()
-    except (Unexplained, OSError):  # A child of the checker still removes files.
-        return ()
-    return tuple(sorted(it for it in {*before, *after} if before.get(it) != after.get(it)))
 
 
 def _kill(process: subprocess.Popen[bytes]) -> None:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import groupby
-from typing import Any
+from typing import Any, NamedTuple
 
 from lychgate_conformance.powercut.fix import Fix
 from lychgate_conformance.powercut.listing import Coverage
@@ -15,38 +15,42 @@ from lychgate_conformance.powercut.micro_ops import Ack, Scope
 from lychgate_conformance.powercut.models import FILE_SYSTEMS
 from lychgate_conformance.powercut.recording import EXITED, Step
 from lychgate_conformance.powercut.replay import Cut
-from lychgate_conformance.powercut.timeline import Missing, Timeline
+from lychgate_conformance.powercut.timeline import Missing
 from lychgate_conformance.program.record import RETURNED, ProgramRun
 
 _CALLS_SHOWN = 4
 _SYNCS_SHOWN = 3
 
 
+class Outcome(NamedTuple):
+    """Describes one way in which the files may be left, and the real file systems that allow it."""
+
+    text: str
+    file_systems: list[str]
+
+
 @dataclass(slots=True)
 class Finding:
-    """Describes one cause of damage, with one crash state as its example."""
+    """Describes crash states with one cause. `cut` is an example of the first outcome."""
 
     problem: str
+    outcomes: list[Outcome]
     run: ProgramRun
-    timeline: Timeline
     cut: Cut
-    problem_of: Callable[[Cut], str]
-    """Says what is wrong in any crash state of the timeline. It returns "" for a good one."""
-    file_systems: list[str]
-    fix: Fix
+    fix: Fix | None = None
     proof: int = 0
     """This is the number of crash states that were judged with the fix. None of them was bad."""
-    cause: str = ""
+    is_partial_fix: bool = False
+    """This says that the fix prevents the damage, but leaves states that are undecided."""
     advice: str = (
         "No fsync alone prevents this. Replace the file by a rename, or order the changes so that "
         "a reader can use the files after every step."
     )
     """This says what to do if no sync helps."""
     paths: list[str] = field(default_factory=list)
-    first_cut: tuple[ProgramRun, Cut] | None = None
-    """If `run` is a recovery, this is the power cut from which it recovered."""
-    replay: str = ""
-    """This is the command that shows this finding again."""
+    """These files have the problem. The outcomes, the example and the fix are about the first."""
+    kept: str = ""
+    """This is the directory that holds the files of the example."""
 
     def calls(self) -> list[dict[str, Any]]:
         """Return the calls that the example loses, and the last call before the power cut."""
@@ -73,17 +77,13 @@ class Finding:
         ]
 
     def missing_syncs(self) -> list[dict[str, Any]]:
-        return [_missing(self.run, it) for it in self.fix.syncs if self.fix.left is None]
+        if self.fix is None or self.fix.left is not None:
+            return []
+        return [_missing(self.run, it) for it in self.fix.syncs]
 
     def suggested_fix(self) -> str:
-        if self.fix.is_cut_short:
-            outcome = "More calls of this kind are missing, but the search stopped at its limit."
-        elif self.fix.left is not None:
+        if self.fix is None or not self.fix.helps:
             return self.advice
-        elif self.proof:
-            outcome = f"With this fix, none of {self.proof:,} crash states had the damage."
-        else:
-            outcome = "This fix rules out this crash state. Other states were not tried."
         syncs = [_missing(self.run, it) for it in self.fix.syncs[:_SYNCS_SHOWN]]
         texts = [
             f"{listed(it['call'] for it in group)} before {before}"
@@ -91,45 +91,52 @@ class Finding:
         ]
         if (more := len(self.fix.syncs) - len(syncs)) > 0:
             texts.append(f"{more} more such {'call' if more == 1 else 'calls'}")
-        return f"Add {', and '.join(texts)}. {outcome}"
+        sentences = [f"Add {', and '.join(texts)}."]
+        if self.fix.is_cut_short:
+            sentences.append("More such calls are missing, but the search stopped at its limit.")
+        elif self.proof:
+            states = f"{self.proof:,} crash states" + (f" of {self.paths[0]}" if self.paths else "")
+            problem = (
+                "damage, although some stay undecided" if self.is_partial_fix else "the problem"
+            )
+            sentences.append(f"With this fix, none of {states} had {problem}.")
+        else:
+            sentences.append("This fix rules out this crash state. Other states were not tried.")
+        if self.paths[1:]:
+            sentences.append("Each of the other files needs the same, which was not tested.")
+        return " ".join(sentences)
 
     def as_json(self) -> dict[str, Any]:
         reports = self.run.reports(self.cut.at)
-        found = {
+        return {
             "problem": self.problem,
             "paths": self.paths,
-            "cause": self.cause,
-            "file_systems": self.file_systems,
+            "outcomes": [it._asdict() for it in self.outcomes],
             "calls": self.calls(),
             "power_cut": moment(self.run, self.cut.at),
             "last_report": reports[-1] if reports else None,
             "suggested_fix": self.suggested_fix(),
-            "missing_syncs": self.missing_syncs(),
-            "replay": self.replay,
+            # The syncs of one example are no fix for several files, so no list is offered then.
+            "missing_syncs": [] if self.paths[1:] else self.missing_syncs(),
+            "kept": self.kept,
         }
-        if self.first_cut is not None:
-            found["first_power_cut"] = moment(self.first_cut[0], self.first_cut[1].at)
-        return found
 
 
 def finding_lines(found: dict[str, Any]) -> Iterator[str]:
     """Yield the lines that describe a finding, given the result of `Finding.as_json`."""
     yield found["problem"]
-    if found["file_systems"]:
-        yield f"  This can happen on {listed(found['file_systems'])}."
-    else:
-        yield f"  POSIX allows this. It was not found on {listed(FILE_SYSTEMS, 'or')}."
-    if found["cause"]:
-        yield f"  {found['cause']}"
-    if "first_power_cut" in found:
-        yield f"  Power is cut {found['first_power_cut']}. Then the checker begins to recover:"
+    for it in found["outcomes"]:
+        where = f"POSIX allows this, but it was not found on {listed(FILE_SYSTEMS, 'or')}"
+        if it["file_systems"]:
+            where = f"This can happen on {listed(it['file_systems'])}"
+        yield f"  {it['text'].rstrip('.')}. {where}."
+    yield "  The first of these comes about as follows:" if found["outcomes"][1:] else "  Example:"
     for it in found["calls"]:
         yield f"  {it['number']:5}  {it['call']}   {it['note']}".rstrip()
-    again = " again" if "first_power_cut" in found else ""
-    yield f"         Power is cut{again} {found['power_cut']}."
+    yield f"         Power is cut {found['power_cut']}."
+    if found["kept"]:
+        yield f"         The files are then as in {found['kept']}"
     yield f"  suggested fix: {found['suggested_fix']}"
-    if found["replay"]:
-        yield f"  replay: {found['replay']}"
 
 
 @dataclass(slots=True)
@@ -137,18 +144,19 @@ class CrashVerdict:
     """Says what was found, and what was left out."""
 
     findings: list[Finding] = field(default_factory=list)
+    """These findings are damage."""
+    undecided: list[Finding] = field(default_factory=list)
+    """Only a checker can tell whether these findings are damage."""
     states: int = 0
     files: int = 0
     """This is the number of changed files that were judged."""
-    during_recovery: int = 0
     coverage: Coverage = field(default_factory=Coverage)
     not_judged: list[str] = field(default_factory=list)
     """Each sentence here says why the run may be bad even if no damage was found."""
     notes: list[str] = field(default_factory=list)
 
     def complete(self, run: ProgramRun) -> CrashVerdict:
-        """Add the notes that do not depend on a checker, and put real file systems first."""
-        self.findings.sort(key=lambda it: -len(it.file_systems))
+        """Add the notes that do not depend on a checker."""
         if run.exit_code:
             how = f"exit code {run.exit_code}" if run.exit_code > 0 else f"signal {-run.exit_code}"
             self.not_judged.append(f"The program failed with {how}, so it may not have saved.")

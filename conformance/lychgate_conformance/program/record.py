@@ -92,8 +92,6 @@ class ProgramRun:
     exit_code: int = 0
     has_mapped: bool = False
     """This says whether the program has written through a shared map."""
-    earlier_reports: tuple[str, ...] = ()
-    """For a recovery, these are the reports of the run that the first power cut has ended."""
 
     @cached_property
     def replay(self) -> Replayer:
@@ -101,7 +99,7 @@ class ProgramRun:
 
     def reports(self, at: int) -> tuple[str, ...]:
         """Return what the program had reported by a moment."""
-        return self.earlier_reports + self._reports[: self.replay.reported(at)]
+        return self._reports[: self.replay.reported(at)]
 
     @cached_property
     def _reports(self) -> tuple[str, ...]:
@@ -158,7 +156,7 @@ def run_command(
 
 def trace_checker(
     words: Sequence[str], files: Path, directory: Path, env: Mapping[str, str], request: str
-) -> tuple[list[Event], list[MappedEvent] | None]:
+) -> list[Event]:
     """Return what a checker does to a crash state in `files`.
 
     It is started in `directory`, and reads `request` from its standard input.
@@ -166,10 +164,10 @@ def trace_checker(
     with tempfile.TemporaryFile("w+") as stdin:
         stdin.write(request)
         stdin.seek(0)
-        events, mapped, _, _ = _traced(
+        events, _, _, _ = _traced(
             words, files, len, cwd=directory, env=env, stdin=stdin, stderr=subprocess.STDOUT
         )
-    return events, mapped
+    return events
 
 
 def _traced(
@@ -274,15 +272,15 @@ def _may_be_traced() -> Iterator[None]:
 
 
 def _before(files: Path) -> CrashState:
-    total = 0
     try:
-        for directory, _, names in os.walk(files):
-            total += sum(os.lstat(os.path.join(directory, name)).st_size for name in names)
-            if total > BYTES_MAX:
-                raise NotMeasured(
-                    f"the files in {files} hold more than {BYTES_MAX >> 20} MiB. "
-                    "Name a directory that holds little more than the program's own files"
-                )
+        paths = [Path(at, name) for at, _, names in os.walk(files) for name in names]
+        sizes = {it: it.lstat().st_size for it in paths}
+        if sum(sizes.values()) > BYTES_MAX:
+            raise NotMeasured(
+                f"the files in {files} hold more than {BYTES_MAX >> 20} MiB, and the largest is "
+                f"{max(sizes, key=sizes.__getitem__).relative_to(files)}. "
+                "Name a directory that holds little more than the program's own files"
+            )
         return snapshot(files)
     except (Unexplained, OSError) as error:
         raise NotMeasured(f"not all files in {files} can be read: {error}") from error

@@ -21,7 +21,7 @@ from lychgate_conformance.powercut.replay import Cut
 from lychgate_conformance.powercut.timeline import Timeline
 from lychgate_conformance.program.checked import STATES, changes_that_matter
 from lychgate_conformance.program.checker import moved
-from lychgate_conformance.program.findings import Finding, finding_lines, some
+from lychgate_conformance.program.findings import Finding, Outcome, finding_lines, some
 from lychgate_conformance.program.record import ProgramRun, run_function
 from lychgate_conformance.verdict import NotMeasured
 
@@ -83,14 +83,13 @@ class StateDirectories:
             return is_late and identities.of(replay.tree(cut)) == shown
 
         found = blame(self._timeline, self._current, is_shown)
+        where = file_systems(replay, sorted({found.cut.at, self._current.at}), is_shown)
         finding = Finding(
-            problem="The test was looking at this crash state:",
-            run=self._run,
-            timeline=self._timeline,
-            cut=found.cut,
-            problem_of=lambda cut: "the test fails" if is_shown(cut) else "",
-            file_systems=file_systems(replay, sorted({found.cut.at, self._current.at}), is_shown),
-            fix=suggest(self._timeline, [self._current], is_shown),
+            "The test was looking at a crash state:",
+            [Outcome("The test fails in this state", where)],
+            self._run,
+            found.cut,
+            suggest(self._timeline, [self._current], is_shown),
         )
         return "\n".join(finding_lines(finding.as_json()))
 

@@ -1,1 +1,1 @@
-"""These tools measure `lychgate crash` on other people's programs, and on large runs."""
+"""These tools measure `lychgate crash` on other people's programs."""

@@ -124,7 +124,10 @@ def _environment(row: ProgramRow, place: Path, packages: Path) -> dict[str, str]
 
 def _summary(found: dict[str, Any]) -> str:
     texts = [f"{found['verdict']} in {found['crash_states']:,} crash states."]
-    for it in found["findings"]:
-        where = ", ".join(it["file_systems"]) or "only POSIX"
-        texts.append(f"{it['problem']} ({where}) {it['cause']} {it['suggested_fix']}")
+    for it in found["findings"] + found["undecided"]:
+        outcomes = [
+            f"{way['text']} ({', '.join(way['file_systems']) or 'only POSIX'})."
+            for way in it["outcomes"]
+        ]
+        texts.append(" ".join([it["problem"], *outcomes, it["suggested_fix"]]))
     return "\n              ".join(texts + found["not_judged"])

@@ -1,4 +1,4 @@
-"""If a checker repairs files, `lychgate crash` also cuts the power during that recovery (F1)."""
+"""Run `lychgate crash` with checkers that repair files, hang, or reject everything (F1)."""
 
 from __future__ import annotations
 
@@ -29,24 +29,7 @@ directory = os.open(".", os.O_RDONLY)
 """
 
 ADD = PUT + 'put("journal", "{journal}")\nprint("added", flush=True)'
-"""This program writes a change to a journal. The next reader of the counter applies it."""
-
-READ = (
-    PUT
-    + """
-if os.path.exists("journal"):
-    put("counter", str({recovered}))
-    os.unlink("journal")
-    os.fsync(directory)
-value = int(open("counter").read())
-if value not in ([15] if os.environ["LYCHGATE_REPORTED"] else [10, 15]):
-    sys.exit(f"the counter is {{value}}")
-"""
-)
-
-ADDS = READ.format(recovered='int(open("counter").read()) + int(open("journal").read())')
-"""This recovery has a bug: if it runs twice, it adds the number twice."""
-SETS = READ.format(recovered='open("journal").read()')
+"""This program writes a change to a journal."""
 
 
 @pytest.fixture
@@ -62,23 +45,6 @@ def _crash(place: Path, program: str, checker: str, *options: str) -> list[str]:
     (place / "checker.py").write_text(checker)
     check = f"{sys.executable} -S ../checker.py"
     return ["crash", *options, "--check", check, "--", sys.executable, "-S", "../program.py"]
-
-
-def test_a_recovery_that_must_not_run_twice(place: Path, capfd: pytest.CaptureFixture[str]) -> None:
-    Path("counter").write_text("10")
-    assert main(_crash(place, ADD.format(journal=5), ADDS)) == 1
-    out = capfd.readouterr().out
-    assert out.startswith("The checker says: the counter is 20\n")
-    assert "Then the checker begins to recover" in out and "Power is cut again after call" in out
-    # The test passes without the second power cut, and also without the bug.
-    for options in (["--recoveries", "0"], []):
-        Path("counter").write_text("10")
-        Path("journal").unlink()
-        checker = ADDS if options else SETS
-        program = ADD.format(journal=5 if options else 15)
-        assert main(_crash(place, program, checker, "--json", *options)) == 0
-        found = json.loads(capfd.readouterr().out)
-        assert found["findings"] == [] and (found["during_recovery"] > 5) == (not options)
 
 
 SQLITE = """
@@ -110,21 +76,8 @@ def test_the_rollback_of_sqlite(place: Path, capfd: pytest.CaptureFixture[str]) 
     """SQLite runs in its default journal mode, and one checker process judges all states."""
     assert main(_crash(place, SQLITE, ROWS, "--json", "--stays", "--states", "400")) == 0
     found = json.loads(capfd.readouterr().out)
-    assert found["crash_states"] > 100 and found["during_recovery"] > 10
+    assert found["crash_states"] > 100
     assert found["notes"] == []
-
-
-def test_a_recovery_that_cannot_be_recorded(place: Path, capfd: pytest.CaptureFixture[str]) -> None:
-    checker = """
-import os
-assert open("f").read() == "old"
-reading, writing = os.pipe()
-os.write(writing, b"X")
-os.splice(reading, os.open("f", os.O_WRONLY), 1)
-"""
-    Path("f").write_text("old")
-    assert main(_crash(place, ADD.format(journal=5), checker)) == 0
-    assert "A power cut during a recovery was not tried" in capfd.readouterr().out
 
 
 def test_a_checker_that_always_rejects(place: Path, capfd: pytest.CaptureFixture[str]) -> None:

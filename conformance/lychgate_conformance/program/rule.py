@@ -1,0 +1,168 @@
+"""Holds the one rule by which `lychgate crash` judges a file when it has no checker.
+
+The rule compares what a power cut leaves at a path with what the program had there at its last
+report, and at its next one. The start and the end of the run count as reports. The rule never asks
+what a file is for, because only the user knows that.
+
+Files are compared as images, which name an inode and its changes. Bytes are built only if that does
+not decide the question, so a correct program is judged in linear time.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections import defaultdict
+from typing import NamedTuple
+
+from lychgate_conformance.powercut.micro_ops import ROOT, Growth, OpKind, Rename, SizeSet, UnitWrite
+from lychgate_conformance.powercut.replay import Cut, Image, Replayer
+
+
+class Left(enum.IntEnum):
+    """Says how a power cut has left a file. The worst way comes first."""
+
+    MISSING = enum.auto()
+    EMPTY = enum.auto()
+    MIXED = enum.auto()
+    OLD = enum.auto()
+    BACK = enum.auto()
+
+
+class Deviation(NamedTuple):
+    """Describes a state that the rule does not allow. Unless it is damage, it is undecided."""
+
+    left: Left
+    is_damage: bool
+
+
+class FileRule:
+    """Judges the crash states of one path, given the inodes and the changes that concern it."""
+
+    def __init__(self, replay: Replayer, path: str, inodes: set[int], changes: set[int]) -> None:
+        self.path, self.changes = path, changes
+        self._replay = replay
+        # The path can hold something new only at the first report after one of its changes.
+        counts = {0, *(replay.reported(replay.changes[it].index) + 1 for it in changes)}
+        held = [it for count in counts if (it := self._at_report(count)) is not None]
+        self.is_temporary = not held
+        """This says that the path names no file at any report."""
+        self._reported_by_size: defaultdict[int, set[Image]] = defaultdict(set)
+        for image in held:
+            self._reported_by_size[replay.size(image)].add(image)
+        self._not_appended_in: set[int] = set()
+        """After each of these numbers of reports, the program shortens or overwrites the file."""
+        self.is_changed_in_place = False
+        for op in (replay.changes[it] for inode in inodes for it in replay.of_file.get(inode, ())):
+            write = replay.disk.writes.get(op.call)  # A store to a memory map is no write.
+            overwrites = isinstance(op, UnitWrite) and not op.zeroing and (not write or write.old)
+            self.is_changed_in_place |= bool(overwrites)
+            if overwrites or (isinstance(op, SizeSet) and op.growth is Growth.CUT):
+                self._not_appended_in.add(replay.reported(op.index))
+
+    def deviation(self, cut: Cut) -> Deviation | None:
+        """Apply the rule to one crash state. Return None if the rule allows the state."""
+        count = self._replay.reported(cut.at)
+        now, last, following = self.file(cut), self._at_report(count), self._at_report(count + 1)
+        if self._are_equal(now, last):
+            return None
+        if cut.at == self._moment_of_report(count):
+            is_damage = last is not None
+        elif self._are_equal(now, following):
+            return None
+        elif count not in self._not_appended_in and self._only_lacks_tail(now, last, following):
+            return None
+        else:
+            is_damage = self._has_data(last) and self._has_data(following)
+            is_damage &= not self._has_data(now)
+        return Deviation(self._left(now, last), is_damage and not self.is_changed_in_place)
+
+    def file(self, cut: Cut) -> Image | None:
+        """Return the file or symbolic link that a power cut leaves at the path."""
+        image = self._replay.look_up(self.path, cut)
+        if image is None or self._replay.disk.nodes[image.inode].kind is OpKind.DIR:
+            return None
+        return image._replace(mode=None)
+
+    def _moment_of_report(self, count: int) -> int:
+        reports = self._replay.reports
+        if count > len(reports):
+            return self._replay.moments[-1]
+        return reports[count - 1] if count else 0
+
+    def _at_report(self, count: int) -> Image | None:
+        return self.file(Cut(self._moment_of_report(count)))
+
+    def _are_equal(self, one: Image | None, other: Image | None) -> bool:
+        if one is None or other is None or one == other:
+            return one == other
+        replay = self._replay
+        is_same_size = replay.size(one) == replay.size(other)
+        return is_same_size and replay.content(one) == replay.content(other)
+
+    def _has_data(self, image: Image | None) -> bool:
+        if image is None:
+            return False
+        is_link = self._replay.disk.nodes[image.inode].kind is OpKind.LINK
+        return is_link or self._replay.size(image) > 0
+
+    def _only_lacks_tail(
+        self, now: Image | None, last: Image | None, following: Image | None
+    ) -> bool:
+        """Return True if a file that only grows still begins with what it held at the report."""
+        if now is None or last is None or following is None:
+            return False
+        if not now.inode == last.inode == following.inode:
+            return False
+        replay = self._replay
+        reported = replay.of_file[last.inode][last.length - 1] if last.length else -1
+        is_torn = now.tear and reported >= 0 and now.tear.call <= replay.changes[reported].call
+        if now.length >= last.length and not is_torn and all(it > reported for it in now.lost):
+            return True
+        content, start = replay.content(now), replay.content(last)
+        return isinstance(content, bytes) and isinstance(start, bytes) and content.startswith(start)
+
+    def _left(self, now: Image | None, last: Image | None) -> Left:
+        if now is None:
+            return Left.MISSING
+        if not self._has_data(now) and (last is not None or not self._was_reported(now)):
+            return Left.EMPTY
+        if self._was_reported(now):
+            return Left.BACK if last is None else Left.OLD
+        return Left.MIXED
+
+    def _was_reported(self, image: Image) -> bool:
+        same_size = self._reported_by_size.get(self._replay.size(image), set())
+        return image in same_size or any(self._are_equal(image, it) for it in same_size)
+
+
+def changed_files(replay: Replayer) -> list[FileRule]:
+    """Return a rule for each path at which the run has made, changed or removed a file."""
+    inodes: defaultdict[str, set[int]] = defaultdict(set)
+    changes: defaultdict[str, set[int]] = defaultdict(set)
+    todo: list[tuple[str, tuple[int, ...], list[int]]] = [("", (ROOT,), [])]
+    while todo:
+        prefix, way, changes_above = todo.pop()
+        for name in replay.names[way[-1]]:
+            own = replay.of_entry.get((way[-1], name), [])
+            named = {replay.changes[it].inode for it in own} | _exchanged(replay, own)
+            named.add(replay.disk.nodes[way[-1]].base_entries.get(name, ROOT))
+            changes[prefix + name].update(changes_above, own)
+            for inode in named.difference(way):
+                if replay.disk.nodes[inode].kind is OpKind.DIR:
+                    todo.append((f"{prefix}{name}/", (*way, inode), changes_above + own))
+                else:
+                    inodes[prefix + name].add(inode)
+                    changes[prefix + name].update(replay.of_file.get(inode, ()))
+    rules = (FileRule(replay, it, inodes[it], changes[it]) for it in sorted(inodes) if changes[it])
+    # If a directory is renamed, the walk also finds each of its later files under its old name.
+    return [
+        rule
+        for rule in rules
+        if not rule.is_temporary or any(rule.file(Cut(replay.end_of(it))) for it in rule.changes)
+    ]
+
+
+def _exchanged(replay: Replayer, numbers: list[int]) -> set[int]:
+    """Return the inodes that these changes have swapped in with RENAME_EXCHANGE."""
+    renames = (op for it in numbers if isinstance(op := replay.changes[it], Rename))
+    return {op.replaced for op in renames if op.exchanges and op.replaced is not None}
