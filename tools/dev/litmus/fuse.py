@@ -93,6 +93,11 @@ class BlockServer:
         self._watched: frozenset[int] = frozenset()
         self._written: set[int] = set()
         self._read: set[int] = set()
+        self._rejected: bytes | None = None
+
+    def reject(self, data: bytes | None) -> None:
+        """Let each write that contains these bytes fail with EIO. None ends that."""
+        self._rejected = data
 
     def record(self) -> None:
         """Begin an empty log."""
@@ -135,6 +140,8 @@ class BlockServer:
         _, number, unique, *_ = _HEADER.unpack_from(request)
         if number in _NO_ANSWER:
             return None
+        if number == _Ask.WRITE and self._rejected and self._rejected in request:
+            return _ANSWER.pack(_ANSWER.size, -errno.EIO, unique)
         body = self._answer(number, request[_HEADER.size :])
         if body is None:  # The kernel manages without the requests that we do not implement.
             return _ANSWER.pack(_ANSWER.size, -errno.ENOSYS, unique)
