@@ -12,17 +12,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
-from derived.test_delivery_space import PATH, files_in
+from harness.host import STORE, Host
+from harness.scheduler import SystemCall
+from harness.stepping import SteppedCall
 from lychgate.core.fs import OpenMode
 from lychgate.delivery import format as fmt
 from lychgate.delivery.limits import EMPTY, Fill
 from lychgate.delivery.queue import DeliveryQueue
 from lychgate.delivery.segments import LOCK, parse_segment_name, segment_name
 from lychgate.delivery.state import LiveItem
-from lychgate_conformance.powercut.state import crash_state_of
-from lychgate_tools.simulator.fs import SimFs
-from lychgate_tools.simulator.machine import Machine
-from lychgate_tools.simulator.stepping import SteppedThread, SteppingFs, SystemCall
 
 BACK_BYTES = 8
 _STATES = {fmt.State.PENDING: "p", fmt.State.CLAIMED: "c"}
@@ -59,39 +57,30 @@ class System:
     def __init__(self, room: int, segments_max: int) -> None:
         self._segment_bytes = 66 * room + 1  # One or two records of any kind fit, and no more.
         self._segments_max = segments_max
-        self.machine = Machine()
-        self.fs = SimFs(self.machine)
+        self.host = Host(None)
+        self.process = self.host.start()
         self.queue: UnlimitedQueue | None = None
-        self.call: SteppedThread | None = None
+        self.call: SteppedCall | None = None
 
     @property
     def next_call(self) -> SystemCall | None:
         return self.call.next_call if self.call else None
 
     def begin(self, function: Callable[[], object]) -> None:
-        self.call = SteppedThread(function, self._is_step)
+        self.call = SteppedCall(self.process, function, self._is_step)
 
     def open(self) -> None:
         self.queue = UnlimitedQueue(
-            PATH,
+            STORE,
             payload_bytes_max=8,
             segment_bytes=self._segment_bytes,
             segments_max=self._segments_max,
-            fs=SteppingFs(self.fs),
+            fs=self.process.port,
         )
 
     def kill(self) -> None:
-        if self.call:
-            self.call.kill()
-        self.fs.kill()
-        self.fs, self.queue, self.call = SimFs(self.machine), None, None
-
-    def mount(self, files: Mapping[str, bytes], boot: str) -> None:
-        """End the process, and replace the disk with one that contains these files."""
-        self.kill()
-        state = crash_state_of({f"{PATH[1:]}/{name}": data for name, data in files.items()})
-        self.machine = Machine(state, boot=boot)
-        self.fs = SimFs(self.machine)
+        self.process.kill()
+        self.process, self.queue, self.call = self.host.start(), None, None
 
     def _is_step(self, call: SystemCall) -> bool:
         """Return True if this system call begins a step of the specification.
@@ -101,17 +90,19 @@ class System:
         the step that begins with `list_dir`.
         """
         if call.name == "open":
-            return call.arguments[1] is OpenMode.CREATE_NEW and not self.machine.look_up(call.path)
+            return call.arguments[1] is OpenMode.CREATE_NEW and not self.host.machine.look_up(
+                call.path
+            )
         if call.name == "read":
             return call.path.endswith(LOCK)
         if call.name in ("fsync_dir", "list_dir"):
-            return call.path == PATH and bool(self.machine.locks)
+            return call.path == STORE and bool(self.host.machine.locks)
         return call.name in ("append", "overwrite", "truncate", "fsync", "rename", "unlink")
 
     def cells(self, call: SystemCall) -> list[tuple[str, bytes]]:
         """Return the name and the bytes of each cell that an `append` is about to write."""
         name, data = call.path.rpartition("/")[2], call.arguments[1]
-        files, place = files_in(self.machine), parse_segment_name(name)
+        files, place = self.host.files(), parse_segment_name(name)
         if place is None:
             return _halves(_meta_name(data, files), data)
         data, cells = files[name] + data, []

@@ -24,7 +24,7 @@ from derived.queue_inputs import (
     delay_after,
 )
 from derived.queue_storages import POLL_S
-from dev.history import events
+from harness import events
 from lychgate.backend import Depth
 from lychgate.errors import ClosedError, ConfigError, Refused
 from lychgate.queue.errors import StoreUnavailable, TimeLimitExceeded, Unloadable

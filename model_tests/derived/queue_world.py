@@ -35,8 +35,8 @@ from derived.queue_inputs import (
 )
 from derived.queue_promises import CLEAN_UP_S, ROUNDING_S, Promises, Shift, WatchedStore
 from derived.queue_storages import LEASE_S, STORAGES, Injected, SqliteStorage
-from derived.scheduler import EPOCH, Loop, Process, Scheduler, Shutdown, never, to_its_end
-from dev.history import events
+from harness import events
+from harness.scheduler import EPOCH, Loop, Process, Scheduler, Shutdown, never, to_its_end
 from lychgate import Queue, aio
 from lychgate.aio.bridge import Bridge
 from lychgate.errors import ClosedError, ConfigError, DeadTasksLockTimeout, Refused, StorageError

@@ -1,4 +1,4 @@
-"""This process runs the core on real files, and takes one step for each line of its input.
+"""This process runs `Disk` on real files, and takes one step for each line of its input.
 
 test_real_processes.py starts it with the directory of the store. After each step, it prints the
 name of its next step, whether the lock has timed out, and the tasks in its log.
@@ -7,44 +7,59 @@ name of its next step, whether the lock has timed out, and the tasks in its log.
 from __future__ import annotations
 
 import json
+import os
 import sys
-from functools import partial
-from typing import cast
+from typing import Any
 
-from derived.dead_letter_worker import HALF_LINE_BYTES, SteppedCall, Worker
+from derived.dead_letter_steps import Program
+from derived.disk_files import PREFIX
+from harness.scheduler import Process, Scheduler
+from harness.stepping import SteppingFs
+from lychgate import DeadTasksLockTimeout, Disk
 from lychgate.core import handoff, lock
-from lychgate.core.fs import Fs
 from lychgate.disk.os_fs import OsFs
-from lychgate_tools.simulator.stepping import SteppingFs
 
 
 def main(directory: str) -> None:
     # The holder of the lock is paused while we run, so waiting would not help.
     lock.WAIT_SECONDS = 0
-    fs = OsFs()
-    worker = Worker(cast(Fs, SteppingFs(fs)), directory)
+    fs, process = OsFs(), Process(Scheduler(), os.getpid())
+    port: Any = SteppingFs(fs, process.scheduler)
+    disk: Disk
+    tasks: list[str] = []
+
+    def start() -> None:
+        nonlocal disk
+        disk = Disk(directory, PREFIX, fsync_frequency=0, fs=port, threads=process)
+        if program.next_step != "Lock":  # `Disk` also opens if it cannot get the lock (D9).
+            tasks.extend(task for task, _, _ in disk.pending_tasks())
+
+    def give_up() -> None:
+        handoff.give_up(disk, tasks[0], None, None, "Task", 1)
+        del tasks[0]
+
     for line in sys.stdin:
         timed_out = False
         match line.split():
             case ["Start"]:
-                call = SteppedCall(worker.start)
+                program = Program(process, start, "TakeOver")
             case ["Enqueue", task]:
-                worker.add_task(task)
-            case ["GiveUp", task]:
-                call = SteppedCall(partial(handoff.give_up, worker, task, None, None, "Task", 1))
+                tasks.append(disk.add_task(None, None, task))
+            case ["GiveUp", _]:
+                program = Program(process, give_up, "Release")
             case ["Delete", task]:
-                call = SteppedCall(partial(worker.remove_dead_tasks, [task]))
+                program = Program(process, lambda: disk.remove_dead_tasks([task]), "Release")
             case ["WriteHalf"]:
-                assert call.thread.next_call is not None
-                fd, data = call.thread.next_call.arguments
-                fs.append(fd, data[:HALF_LINE_BYTES])
+                assert program.call.next_call is not None
+                fd, data = program.call.next_call.arguments
+                fs.append(fd, data[: len(data) // 2])
             case _:
-                call.thread.step()
-                timed_out = isinstance(call.thread.error, lock.LockTimeout)
-                if call.thread.error is not None and not timed_out:
-                    raise call.thread.error
-        next_step = call.next_step if call.thread.next_call else None
-        tasks = [key.decode() for key in worker.wal.waiting]
+                program.call.step()
+                error = program.call.error
+                if error is not None and not isinstance(error, DeadTasksLockTimeout):
+                    raise error
+                timed_out = program.next_step == "Lock"
+        next_step = program.next_step if program.call.next_call else None
         print(json.dumps([next_step, timed_out, tasks]), flush=True)
 
 

@@ -1,25 +1,23 @@
 """The twin of spec/DeadLetter.tla: a rule for each action, and an invariant for each guarantee.
 
 TLC's state graph says which steps are allowed, and which state follows. A rule takes the same step
-in the real core, on a simulated file system, and the core must then be in that state. Nothing here
-models the protocols again. harness.py explains `@action`. Most rules only let the core run on,
-because a table in dead_letter_system.py names the system call with which each step begins.
+in the real `Disk`, on a simulated file system, which must then be in that state. Nothing here
+models the protocols again. harness/twin.py explains `@action`. Most rules only let the code run on,
+because a table in dead_letter_steps.py names the system call with which each step begins.
 """
 
 from __future__ import annotations
 
 import errno
-from collections.abc import Callable
 
 import pytest
 from hypothesis.stateful import invariant
 
-from derived.dead_letter_system import Caller, File, System
-from derived.harness import Model, Twin, action, run_examples, walk_every_edge
-from lychgate.core import handoff
-from lychgate.core.lock import LockTimeout
-
-MODELS = ["DeadLetter", "DeadLetterThreads", "DeadLetterTasks"]
+from derived.dead_letter_system import Caller, System
+from derived.disk_files import File
+from harness.twin import Twin, action
+from harness.walk import run_examples, walk_every_edge
+from lychgate import DeadTasksLockTimeout, StorageError
 
 
 class DeadLetter(Twin):
@@ -31,14 +29,10 @@ class DeadLetter(Twin):
         "survivor": "File",
     }
 
-    def __init__(self, model: Model) -> None:
-        super().__init__(model)
-        self.system = System()
+    def set_up(self) -> None:
+        self.system = System(self)
 
-    def teardown(self) -> None:
-        self.system.close()
-
-    # THE CALLS. Each begins a call of the core, which stops before its first step.
+    # THE CALLS. Each begins a call of `Disk`, which stops before its first step.
 
     @action
     def start(self, caller: Caller) -> None:
@@ -46,21 +40,24 @@ class DeadLetter(Twin):
 
     @action
     def give_up(self, caller: Caller, task: str) -> None:
-        self.system.call(caller, lambda store: handoff.give_up(store, task, None, None, "Task", 1))
+        self.system.give_up(caller, task)
 
     @action
     def delete(self, caller: Caller, task: str) -> None:
-        self.system.call(caller, lambda store: store.remove_dead_tasks([task]))
+        self.system.delete(caller, task)
 
-    # 1. THE LOCK. Here and below, `step` lets the core run until its next step begins.
+    # 1. THE LOCK. Here and below, `step` lets the code run until its next step begins.
 
     @action
     def lock(self, caller: Caller) -> None:
+        self.system.maybe_replace_lock_file(caller)
         self.system.step(caller)
 
     @action
     def time_out(self, caller: Caller) -> None:
-        self.system.step(caller, raises=LockTimeout)
+        if "TakeOver" not in self.before["todo"][caller]:  # `Disk` opens all the same (D9).
+            self.system.calls[caller].raises = DeadTasksLockTimeout
+        self.system.step(caller)
 
     @action
     def unlock(self, caller: Caller) -> None:
@@ -88,6 +85,7 @@ class DeadLetter(Twin):
 
     @action
     def write(self, caller: Caller) -> None:
+        self.system.calls[caller].has_had_effect = True
         self.system.step(caller)
 
     @action
@@ -99,7 +97,7 @@ class DeadLetter(Twin):
     @action
     def copy(self, caller: Caller) -> None:
         if tasks := self.before["job"][caller]["drop"]:
-            self.system.expect_removal(caller, tasks)
+            self.system.calls[caller].returns = len(tasks & self.before["live"]["recs"])
         self.system.step(caller)
 
     @action
@@ -108,6 +106,9 @@ class DeadLetter(Twin):
 
     @action
     def rename(self, caller: Caller) -> None:
+        self.system.calls[caller].has_had_effect = (
+            self.state["live"]["recs"] != self.before["live"]["recs"]
+        )
         self.system.step(caller)
 
     @action
@@ -130,7 +131,7 @@ class DeadLetter(Twin):
 
     @action
     def adopt(self, worker: str, tasks: frozenset[str]) -> None:
-        self.system.workers[worker].adopt_orphans()  # The models with two workers have one task.
+        self.system.adopt(worker)  # The models with two workers have one task.
 
     # THE FAULTS.
 
@@ -140,7 +141,7 @@ class DeadLetter(Twin):
 
     @action
     def kill_in_write(self, caller: Caller) -> None:
-        self.system.write_half(caller)
+        self.system.write_part(caller)
         self.system.kill(worker=caller[0])
 
     @action
@@ -149,27 +150,33 @@ class DeadLetter(Twin):
 
     @action
     def write_fails(self, caller: Caller) -> None:
-        self.system.write_half(caller)
-        self.system.step(caller, OSError(errno.ENOSPC, "the disk is full"), raises=OSError)
+        self.system.write_part(caller)
+        self.system.calls[caller].raises = StorageError
+        self.system.step(caller, OSError(errno.ENOSPC, "the disk is full"))
 
     @action
     def fsync_fails(self, caller: Caller) -> None:
         self.system.spoil_next_fsync(caller)
-        self.system.step(caller, raises=OSError)
+        self.system.calls[caller].raises = StorageError
+        self.system.step(caller)
 
     @action
     def call_fails(self, caller: Caller) -> None:
-        is_ignored = self.before["todo"][caller][0] == "ClearFlag"
-        error = OSError(errno.EIO, "the call has failed")
-        self.system.step(caller, error, raises=None if is_ignored else OSError)
+        step = self.before["todo"][caller][0]
+        if step == "Lock" and any(worker == caller[0] for worker, _ in self.before["flock"]):
+            # The call waits for the other thread of its worker, and makes no system call.
+            self.system.calls[caller].raises = DeadTasksLockTimeout
+        elif step != "ClearFlag":
+            self.system.calls[caller].raises = StorageError
+        self.system.fail_step(caller)
 
-    # THE CORE IS IN THE STATE OF THE SPECIFICATION.
+    # THE CODE IS IN THE STATE OF THE SPECIFICATION.
 
     @invariant()
     def callers_are_at_their_steps(self) -> None:
-        real = {caller: call.next_step for caller, call in self.system.calls.items()}
+        real = {caller: call.program.next_step for caller, call in self.system.calls.items()}
         specified = {caller: steps[0] for caller, steps in self.state["todo"].items() if steps}
-        assert real == specified, f"the core is at {real}, and not at {specified}"
+        assert real == specified, f"the code is at {real}, and not at {specified}"
         assert not self.system.leaked_files(), "a call has left a file open"
 
     @invariant()
@@ -186,17 +193,18 @@ class DeadLetter(Twin):
 
     @invariant()
     def readers_wait_or_see_the_live_file(self) -> None:
-        if self.state["flock"]:
-            with pytest.raises(LockTimeout):
-                self.system.read()
-        else:
-            assert self.system.read() == self.state["live"], "a reader sees another file"
+        for disk in list(self.system.up.values())[:1]:
+            if self.state["flock"]:
+                with pytest.raises(DeadTasksLockTimeout):
+                    disk.list_dead_tasks()
+            else:
+                self.system.check_reader(disk, list(self.state["wal"]))
 
-    # THE GUARANTEES. They look at the core, and take from the graph only what was asked of it.
+    # THE GUARANTEES. They look at the code, and take from the graph only what was asked of it.
 
     @invariant()
     def one_at_a_time(self) -> None:
-        steps = [call.next_step for call in self.system.calls.values()]
+        steps = [call.program.next_step for call in self.system.calls.values()]
         inside = [step for step in steps if step not in ("Lock", "Release", "TakeOver")]
         assert len(inside) <= 1, "OneAtATime is violated"
 
@@ -210,21 +218,26 @@ class DeadLetter(Twin):
     @invariant()
     def removal_stays(self) -> None:
         for caller, call in self.system.calls.items():
-            if call.next_step == "Unlock":
+            if call.program.next_step == "Unlock":
                 for file in self.system.after_power_cut():
                     dropped = self.state["job"][caller]["drop"]
                     assert not dropped & file["recs"], "RemovalStays is violated"
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("model", MODELS)
-def test_random_behaviours(model: str, record_property: Callable[[str, object], None]) -> None:
-    share = run_examples(DeadLetter, model, examples=200)
-    record_property("edges", share._asdict())
-    print(share)
+def test_every_edge_of_one_worker() -> None:
+    walk_every_edge(DeadLetter, "DeadLetterAlone")
+
+
+def test_random_behaviours_of_two_threads() -> None:
+    run_examples(DeadLetter, "DeadLetterThreads", examples=100)
 
 
 @pytest.mark.slow
-def test_every_edge() -> None:
-    """Walk the smallest graph. `./dev walk` walks the larger ones as well."""
-    print(walk_every_edge(DeadLetter, "DeadLetterAlone"))
+def test_every_edge_of_two_threads() -> None:
+    walk_every_edge(DeadLetter, "DeadLetterThreads")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("model", ["DeadLetter", "DeadLetterTasks"])
+def test_random_behaviours_of_larger_models(model: str) -> None:
+    run_examples(DeadLetter, model, examples=300)

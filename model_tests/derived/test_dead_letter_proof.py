@@ -13,9 +13,7 @@ import z3
 
 from derived import dead_letter_proof as proof
 from derived.dead_letter_proof import NOW, PROGRAMS, Design, State, Term, verdict
-from dev.walk import graph
-from lychgate_tools.check import manifest
-from lychgate_tools.check.spec_dir import own_spec
+from harness import graph
 
 
 def test_the_guarantees_hold_for_any_number_of_workers_threads_and_tasks() -> None:
@@ -140,9 +138,7 @@ class Instance:
     """The terms of the proof, evaluated in the states of one TLC model."""
 
     def __init__(self, name: str) -> None:
-        spec = own_spec()
-        [model] = manifest.load(spec).chosen([name], "")
-        self.graph = graph.load(spec.modules(), model.module, spec.config(model.config))
+        self.graph = graph.load(*graph.source_of(name))
         self.design = Design(PROGRAMS)
         callers, tasks = (sorted(self._value(self.graph.initial[0], it)) for it in ("todo", "wal"))
         self._names: dict[str, Any] = {

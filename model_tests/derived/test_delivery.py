@@ -2,7 +2,7 @@
 
 Each rule lets `DeliveryQueue` make one system call. The call, its file and its bytes must be those
 of the specification. After a power cut, the specification says which cells survive, and the test
-builds the files from the bytes that the queue really wrote. harness.py explains `@action`, and
+builds the files from the bytes that the queue really wrote. harness/twin.py explains `@action`, and
 delivery_system.py explains cells.
 """
 
@@ -17,14 +17,15 @@ import pytest
 from hypothesis.stateful import invariant
 
 from derived.delivery_system import System, UnlimitedQueue, file_name
-from derived.harness import Model, State, Twin, action, run_examples, walk_every_edge
-from derived.test_delivery_space import LETTERS, PATH, claim_item, files_in
+from derived.test_delivery_space import LETTERS, claim_item
+from harness.host import STORE
+from harness.twin import State, Twin, action
+from harness.walk import run_examples, walk_every_edge
 from lychgate import StorageError
 from lychgate.core.lock import clean_flag
 from lychgate.delivery.errors import DeliveryCorrupt, DeliveryPoisoned, Result
 from lychgate.delivery.results import Enqueued
 from lychgate.delivery.segments import LOCK
-from lychgate_tools.tlc.cfg import constant
 
 READING = ("ListQueue", "ReadMeta", "ReadSegment")
 BETWEEN_CALLS = ("down", "idle", "poisoned", "corrupt")
@@ -40,15 +41,12 @@ class Delivery(Twin):
         "name": "Segments",
     }
 
-    def __init__(self, model: Model) -> None:
-        super().__init__(model)
-        self.system = System(*(int(constant(model.config, it)) for it in ("Room", "SegMax")))
+    def set_up(self) -> None:
+        self.system = System(self.model.constant("Room"), self.model.constant("SegMax"))
+        self.clean_up.callback(self.system.host.close)
         # This maps each inode to the bytes of its cells.
         self.written: dict[int, list[bytes]] = defaultdict(list)
         self.last_clean_flag = b""
-
-    def teardown(self) -> None:
-        self.system.kill()
 
     @property
     def queue(self) -> UnlimitedQueue:
@@ -152,7 +150,7 @@ class Delivery(Twin):
     def clear_flag(self) -> None:
         self._begin(lambda: self.queue.close())
         self._step("overwrite", LOCK)
-        self.last_clean_flag = files_in(self.system.machine)[LOCK]
+        self.last_clean_flag = self.system.host.files()[LOCK]
 
     # THE FAULTS.
 
@@ -172,7 +170,8 @@ class Delivery(Twin):
     def host_crash(self, then: int) -> None:
         """Cut the power. The dirty flag is never fsynced, so its last clean value comes back."""
         files = self._specified_files() | {LOCK: self.last_clean_flag}
-        self.system.mount(files, f"{self.system.machine.boot}+")
+        self.system.host.power_cut(files)
+        self.system.kill()
 
     @action
     def foreign(self, hurt: str) -> None:
@@ -186,15 +185,16 @@ class Delivery(Twin):
         self._mount_in_same_boot()
 
     def _mount_in_same_boot(self) -> None:
-        flag = files_in(self.system.machine)[LOCK]
-        self.system.mount(self._specified_files() | {LOCK: flag}, self.system.machine.boot)
+        flag = self.system.host.files()[LOCK]
+        self.system.host.tamper(self._specified_files() | {LOCK: flag})
+        self.system.kill()
 
     # THE QUEUE IS IN THE STATE OF THE SPECIFICATION.
 
     @invariant()
     def files_match(self) -> None:
-        files = files_in(self.system.machine)
-        is_clean = files.pop(LOCK, None) == clean_flag(self.system.machine.boot)
+        files = self.system.host.files()
+        is_clean = files.pop(LOCK, None) == clean_flag(self.system.host.machine.boot)
         assert is_clean == (self.state["flag"] == "clean"), "the dirty flag differs"
         assert files == self._specified_files(), f"the files are {files}"
 
@@ -251,13 +251,13 @@ class Delivery(Twin):
         assert (*old, *names) == new, f"the queue writes {names} in place of {new[len(old) :]}"
         self.written[inode][len(old) :] = [data for _, data in cells]
         if out in ("part", "killed"):
-            self.system.fs.append(call.arguments[0], cells[0][1])
+            self.system.process.fs.append(call.arguments[0], cells[0][1])
         if out != "killed":
             self._step("append", file, out)
 
     def _expect(self, name: str, file: str) -> None:
         call = self.system.next_call
-        real = f"{call.name}({call.path.removeprefix(PATH).lstrip('/')})" if call else "nothing"
+        real = f"{call.name}({call.path.removeprefix(STORE).lstrip('/')})" if call else "nothing"
         assert real == f"{name}({file})", f"the queue calls {real} in place of {name}({file})"
 
     def _step(self, name: str, file: str, out: str = "ok") -> None:
@@ -277,7 +277,7 @@ class Delivery(Twin):
         if isinstance(error, StorageError) and self.system.queue:
             assert not error.definite, "the error says that nothing has happened"
         if pc == "down" or not self.system.queue:
-            assert not self.system.fs.open_descriptors(), "a file stays open"
+            assert not self.system.process.fs.open_descriptors(), "a file stays open"
             self.system.kill()
 
     def _temporary(self) -> str:
@@ -308,14 +308,10 @@ def _cells(state: State, name: str) -> Any:
     return state["fs"]["ino"][state["fs"]["dir"][name] - 1]["mem"]
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("model", ["DeliveryTinyCrash", "DeliveryCloseFault", "DeliveryClose"])
-def test_random_behaviours(model: str) -> None:
-    print(run_examples(Delivery, model, examples=50))
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("model", ["DeliveryTinyKill", "DeliveryTinyTwice"])
+@pytest.mark.parametrize("model", ["DeliveryTinyKill", "DeliveryTinyCrash", "DeliveryTinyTwice"])
 def test_every_edge(model: str) -> None:
-    """This test walks only the smallest graphs. `./dev walk` also walks the others."""
-    print(walk_every_edge(Delivery, model))
+    walk_every_edge(Delivery, model)
+
+
+def test_random_behaviours() -> None:
+    run_examples(Delivery, "DeliveryCloseFault", examples=50)

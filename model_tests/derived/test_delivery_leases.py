@@ -3,7 +3,7 @@
 Each rule makes one call of `DeliveryQueue`, or moves its clock. One tick is one millisecond, so the
 test notices a lease that ends a millisecond early or late. The queue's clock starts far from zero
 and differs from the clock of its file system, so the queue cannot pass by reading the wrong clock.
-harness.py explains `@action`.
+harness/twin.py explains `@action`.
 """
 
 from __future__ import annotations
@@ -14,7 +14,8 @@ from typing import Any
 import pytest
 from hypothesis.stateful import invariant
 
-from derived.harness import Model, Twin, action, run_examples
+from harness.twin import Twin, action
+from harness.walk import run_examples
 from lychgate import StorageError
 from lychgate.delivery.errors import DeliveryPoisoned, Result
 from lychgate.delivery.queue import DeliveryQueue
@@ -22,7 +23,6 @@ from lychgate.delivery.results import Claim, Claimed, Enqueued
 from lychgate_tools.simulator.faults import SimulatedFault
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.machine import Machine
-from lychgate_tools.tlc.cfg import constant
 
 OFFSET_MS = 1_234_567_890_123
 HELD = {"p": "delayed", "c": "leased"}
@@ -38,9 +38,8 @@ class DeliveryLeases(Twin):
         "time": "0..Latest",
     }
 
-    def __init__(self, model: Model) -> None:
-        super().__init__(model)
-        self.attempts_max = int(constant(model.config, "AttemptMax"))
+    def set_up(self) -> None:
+        self.attempts_max = self.model.constant("AttemptMax")
         self.machine = Machine()
         self._open()
 
@@ -140,7 +139,7 @@ class DeliveryLeases(Twin):
         """Check that the queue would hand out exactly the item that the specification allows."""
         if self.state["poisoned"]:
             return
-        wanted = {edge.arguments["item"] for edge in self.model.edges(self.state.number, "claim")}
+        wanted = {edge.arguments["item"] for edge in self.allowed("claim")}
         oldest = [view for view in self.queue.items() if view.state == "available"][:1]
         offered = {view.sequence for view in oldest if view.attempts < self.attempts_max}
         assert offered == wanted, f"the queue offers {[*offered]} in place of {[*wanted]}"
@@ -152,7 +151,7 @@ class DeliveryLeases(Twin):
         """Check that the queue rejects each call of a consumer for which the graph has no edge."""
         if self.state["poisoned"]:
             return
-        edges = self.model.edges(self.state.number, "ack")
+        edges = self.allowed("ack")
         allowed = {tuple(edge.arguments.values())[1:] for edge in edges}
         claims = {claim for held in self.state["holds"].values() for claim in held}
         calls = {(*claim, is_shown) for claim in claims for is_shown in (False, True)}

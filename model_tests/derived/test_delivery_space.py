@@ -1,26 +1,20 @@
 """Check which payloads the delivery queue admits against spec/delivery/DeliverySpace.tla.
 
 Each rule makes one call of `DeliveryQueue`. The model uses the sizes of the real records, so the
-files must have exactly the sizes that it predicts. harness.py explains `@action`.
+files must have exactly the sizes that it predicts. harness/twin.py explains `@action`.
 """
 
 from __future__ import annotations
 
-from typing import Any
-
-import pytest
 from hypothesis.stateful import invariant
 
-from derived.harness import Model, Twin, action, run_examples
+from harness.host import STORE, Host
+from harness.twin import Twin, action
+from harness.walk import run_examples, walk_every_edge
 from lychgate.delivery.errors import Result
 from lychgate.delivery.queue import DeliveryQueue
 from lychgate.delivery.results import Claimed
-from lychgate_tools.simulator.fs import SimFs
-from lychgate_tools.simulator.machine import Machine
-from lychgate_tools.tlc.cfg import constant
-from lychgate_tools.tlc.values import parse
 
-PATH = "/q"
 LETTERS = {"available": "p", "leased": "c", "quarantined": "q"}
 
 
@@ -31,26 +25,19 @@ def claim_item(queue: DeliveryQueue, number: int) -> Claimed:
     return queue.claim()
 
 
-def files_in(machine: Machine) -> dict[str, bytes]:
-    """Return the name and the content of each file in the queue's directory."""
-    entries = machine.directory(PATH).entries if machine.has_dir(PATH) else {}
-    return {name: bytes(machine.disk.nodes[entries[name]].data) for name in sorted(entries)}
-
-
 class DeliverySpace(Twin):
     sets = {"size": "Payloads", "position": "1..ItemsMax", "reason": "Reasons"}
 
-    def __init__(self, model: Model) -> None:
-        super().__init__(model)
-        self.sizes: Any = parse(constant(model.config, "Payloads"))
-        self.machine = Machine()
+    def set_up(self) -> None:
+        self.sizes = self.model.constant("Payloads")
+        self.host = Host(None)
         self.queue = DeliveryQueue(
-            PATH,
-            items_max=int(constant(model.config, "ItemsMax")),
-            payload_bytes_max=int(constant(model.config, "ReasonMax")),
-            segment_bytes=int(constant(model.config, "SegBytes")),
-            segments_max=int(constant(model.config, "SegMax")),
-            fs=SimFs(self.machine),
+            STORE,
+            items_max=self.model.constant("ItemsMax"),
+            payload_bytes_max=self.model.constant("ReasonMax"),
+            segment_bytes=self.model.constant("SegBytes"),
+            segments_max=self.model.constant("SegMax"),
+            fs=self.host.start().fs,
         )
 
     def _number(self, position: int) -> int:
@@ -86,7 +73,7 @@ class DeliverySpace(Twin):
 
     @invariant()
     def files_match(self) -> None:
-        sizes = [len(data) for name, data in files_in(self.machine).items() if "segment" in name]
+        sizes = [len(data) for name, data in self.host.files().items() if "segment" in name]
         log = len(sizes), sizes[-1] if sizes else 0
         wanted = self.state["log"], self.state["bytes"]
         assert (log, sum(sizes)) == wanted, f"the segments have the sizes {sizes}"
@@ -95,13 +82,15 @@ class DeliverySpace(Twin):
     @invariant()
     def other_payloads_are_rejected(self) -> None:
         """Check that the queue rejects each payload for which the graph has no edge."""
-        admitted = {it.arguments["size"] for it in self.model.edges(self.state.number, "enqueue")}
+        admitted = {it.arguments["size"] for it in self.allowed("enqueue")}
         for size in sorted(self.sizes - admitted):
             result = self.queue.enqueue(bytes(size)).result
             assert result is not Result.OK, "a payload that has no room is admitted"
 
 
-@pytest.mark.slow
+def test_every_edge() -> None:
+    walk_every_edge(DeliverySpace, "DeliverySpaceTight")
+
+
 def test_random_behaviours() -> None:
-    """This test takes a sample of the edges. `./dev walk` takes all of them."""
-    print(run_examples(DeliverySpace, "DeliverySpaceScarce", examples=100))
+    run_examples(DeliverySpace, "DeliverySpaceScarce", examples=50)

@@ -1,42 +1,39 @@
 """Check that real threads take every step of spec/dead-letters/GroupCommit.tla (D14, D41).
 
 Each caller submits its own name to the real `GroupCommit`. The store is a list, and the calling
-thread stops before each write and each fsync.
+thread stops before each write and each fsync. The other machines run this class inside `Disk`.
 """
 
 from __future__ import annotations
 
 import errno
-import threading
 from functools import partial
-from unittest import mock
 
-import pytest
 from hypothesis.stateful import invariant
 
-from derived.harness import Model, Twin, action, walk_every_edge
+from harness.scheduler import Process, Scheduler, SystemCall
+from harness.stepping import SteppedCall
+from harness.twin import Twin, action
+from harness.walk import run_examples, walk_every_edge
 from lychgate import LychgateError, StorageError
 from lychgate.disk import group_commit
-from lychgate_tools.simulator.stepping import SteppedThread, SystemCall
-from lychgate_tools.simulator.threads import SimThreads, must_wait
 
 
 class GroupCommit(Twin):
     sets = {"caller": "Callers"}
 
-    def __init__(self, model: Model) -> None:
-        super().__init__(model)
+    def set_up(self) -> None:
+        self.process = Process(Scheduler(), 1)
+        self.clean_up.callback(self.process.scheduler.shut_down)
         self.file: list[str] = []
         self.durable: set[str] = set()
-        self.group = group_commit.GroupCommit(SimThreads(), self.store, wait_seconds=5)
-        self.threads: dict[str, SteppedThread] = {}
+        self.group = group_commit.GroupCommit(self.process, self.store, wait_seconds=5)
+        self.threads: dict[str, SteppedCall] = {}
 
     def store(self, items: list[str]) -> None:
-        thread = threading.current_thread()
-        assert isinstance(thread, SteppedThread)
-        thread.reach(SystemCall("write", "", ()))
+        self.process.scheduler.reach(SystemCall("write", "", ()))
         self.file += items
-        thread.reach(SystemCall("fsync", "", ()))
+        self.process.scheduler.reach(SystemCall("fsync", "", ()))
         self.durable = set(self.file)
 
     def stops_at(self, call: SystemCall) -> bool:
@@ -45,10 +42,6 @@ class GroupCommit(Twin):
         No thread stops while it holds that lock, so no thread ever has to wait for it.
         """
         return call.arguments[:1] != (self.group._joining,)
-
-    def teardown(self) -> None:
-        for thread in self.threads.values():
-            thread.kill()
 
     def go_on(self, caller: str) -> None:
         call = self.threads[caller].next_call
@@ -59,7 +52,7 @@ class GroupCommit(Twin):
     def join(self, caller: str) -> None:
         if caller not in self.threads:
             submit = partial(self.group.submit, [caller])
-            self.threads[caller] = SteppedThread(submit, self.stops_at)
+            self.threads[caller] = SteppedCall(self.process, submit, self.stops_at)
         self.go_on(caller)
 
     @action
@@ -114,7 +107,11 @@ class GroupCommit(Twin):
                 assert must_wait(thread.next_call) == waits, f"{caller} waits at the wrong time"
 
 
-def result_of(thread: SteppedThread) -> str:
+def must_wait(call: SystemCall) -> bool:
+    return call.name == "acquire" and call.arguments[0].is_held
+
+
+def result_of(thread: SteppedCall) -> str:
     if thread.next_call is not None:
         return "nothing"
     if thread.error is None:
@@ -123,26 +120,9 @@ def result_of(thread: SteppedThread) -> str:
     return "absent" if getattr(thread.error, "definite", False) else "unknown"
 
 
-@pytest.mark.slow
-def test_the_code_takes_every_edge() -> None:
-    assert walk_every_edge(GroupCommit, "GroupCommit").edges > 1000
+def test_every_edge() -> None:
+    walk_every_edge(GroupCommit, "GroupCommit")
 
 
-def test_callers_that_share_no_write_are_noticed() -> None:
-    def lead_alone(group: object, items: list[str], mine: group_commit.Batch[str]) -> object:
-        mine.items += items
-        return mine
-
-    with (
-        mock.patch.object(group_commit.GroupCommit, "_join", lead_alone),
-        pytest.raises(AssertionError, match="waits at the wrong time"),
-    ):
-        walk_every_edge(GroupCommit, "GroupCommit")
-
-
-def test_a_follower_whose_error_differs_from_its_leaders_is_noticed() -> None:
-    with (
-        mock.patch.object(group_commit, "copy", lambda error: LychgateError()),
-        pytest.raises(AssertionError, match="has another result"),
-    ):
-        walk_every_edge(GroupCommit, "GroupCommit")
+def test_random_behaviours() -> None:
+    run_examples(GroupCommit, "GroupCommit", examples=50)

@@ -37,8 +37,8 @@ from hypothesis.stateful import (
 from derived.queue_inputs import DAMAGE, ERRORS, REFUSED, WRITE_ONCE
 from derived.queue_storages import LEASE_S, STORAGES
 from derived.queue_world import DURATIONS, Node, Trap, Work, World
-from dev.history import events
-from dev.history.judge import judge
+from harness import events
+from harness.judge import judge
 from lychgate.queue.policy import Limits
 
 NODES_MAX = 3

@@ -1,4 +1,4 @@
-"""Real processes run the core on real files and are killed, and TLC accepts what they did.
+"""Real processes run `Disk` on real files and are killed, and TLC accepts what they did.
 
 The test decides only which process runs next, which call it makes, and which process gets SIGKILL.
 Each process reports the step that it takes, and the test reads the files after each step. TLC must
@@ -18,8 +18,7 @@ from typing import NamedTuple
 
 import pytest
 
-from derived.dead_letter_system import as_file, waiting_tasks
-from derived.dead_letter_worker import LIVE, LOCK, LOG
+from derived.disk_files import LIVE, LOCK, LOG, as_file, waiting_tasks
 from lychgate_tools.check.spec_dir import own_spec
 from lychgate_tools.tlc import toolchain
 from lychgate_tools.tlc.runner import Runner, TlcTask

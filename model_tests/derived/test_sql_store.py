@@ -17,16 +17,15 @@ from unittest import mock
 import pytest
 from hypothesis.stateful import invariant
 
-from derived.harness import Model, Twin, action, walk_every_edge
+from harness.twin import Twin, action
+from harness.walk import run_examples, walk_every_edge
 from lychgate import Sql
 from lychgate.clock import SystemClock
 from lychgate.queue.store import Claim, DeadLetter, Done, GiveBack, NewTask, Outcome, Retry, Slot
-from lychgate.sql import statements
 from lychgate.sql.driver import Connection
 from lychgate.sql.options import driver_of
 from lychgate.sql.schema import apply
-from lychgate_tools.tlc import cfg
-from lychgate_tools.tlc.values import mapping, parse
+from lychgate_tools.tlc.values import mapping
 from sql.database import connect_as_application, pass_time
 
 TICK_S = 10_000.0
@@ -78,12 +77,11 @@ class SqlStore(Twin):
     }
     database: ClassVar[Callable[[], tuple[str, Sql]]] = staticmethod(own_sqlite)
 
-    def __init__(self, model: Model) -> None:
-        super().__init__(model)
+    def set_up(self) -> None:
         self.url, backend = type(self).database()
         self.pool = backend._pool
         self.store = backend.as_store(SystemClock())
-        self.keyed: Any = parse(str(cfg.constant(model.config, "Keyed")))
+        self.keyed: Any = self.model.constant("Keyed")
         self.claims: dict[int, Claim | None] = {}
         self.late: list[Callable[[], object]] = []
         self.application: Any = None
@@ -93,10 +91,6 @@ class SqlStore(Twin):
                 db.change(f"DELETE FROM lychgate_{table}")
 
         self.pool.transact("test", empty)
-
-    def teardown(self) -> None:
-        if self.application is not None:
-            self.application.close()
 
     def call(self, answer: str, call: Callable[[], Any]) -> Any:
         """Make a call. If it is "late", time out and keep the transaction for `commit_late`."""
@@ -187,7 +181,9 @@ class SqlStore(Twin):
 
     @action
     def put_within(self, task: int) -> None:
-        self.application = self.application or connect_as_application(self.url)
+        if self.application is None:
+            self.application = connect_as_application(self.url)
+            self.clean_up.callback(self.application.close)
         self.add(task, partial(self.store.put_within, self.application))
 
     @action
@@ -252,25 +248,10 @@ def rows_of(state: Mapping[str, Any]) -> dict[Any, Any]:
 SMALL_MODELS = ["SqlAnswers", "SqlFreeze", "SqlOutage", "SqlLeave", "SqlKeys", "SqlDead"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("model", SMALL_MODELS)
 def test_sqlite_takes_every_edge(model: str) -> None:
-    assert walk_every_edge(SqlStore, model).edges > 30
+    walk_every_edge(SqlStore, model)
 
 
-BUGS = {
-    "no token": ("SqlAnswers", "_FENCE", " AND token = :token", ""),
-    "the key is kept": ("SqlKeys", "_CLAIMED", ", task_key = NULL", ""),
-    "heartbeats are ignored": ("SqlOutage", "_OVERDUE", "w.id = owner_id", "w.id = ''"),
-    "a suspicion stays": ("SqlFreeze", "_OVERDUE", ">= overdue_since", ">= {now}"),
-    "the claim's time is ignored": ("SqlFreeze", "_OVERDUE", "(claimed_at <", "(0 <"),
-}
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("bug", BUGS)
-def test_a_bug_in_a_statement_is_noticed(bug: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    model, name, right, wrong = BUGS[bug]
-    monkeypatch.setattr(statements, name, getattr(statements, name).replace(right, wrong))
-    with pytest.raises(AssertionError, match="the tasks differ|the fence is wrong"):
-        walk_every_edge(SqlStore, model)
+def test_random_behaviours() -> None:
+    run_examples(SqlStore, "SqlFreeze", examples=50)

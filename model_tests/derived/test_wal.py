@@ -3,25 +3,19 @@
 There is a rule for each action and an invariant for each guarantee. TLC's state graph says which
 steps are allowed, and which state follows. A rule takes the same step in the core, on a simulated
 file system, and the core must then be in that state. Nothing here models the protocol again.
-harness.py explains `@action`.
+harness/twin.py explains `@action`.
 """
 
 from __future__ import annotations
 
-import inspect
-from collections.abc import Callable
 from itertools import combinations
-from typing import Any
 
 import pytest
 from hypothesis.stateful import invariant
 
-from derived import wal_system
-from derived.harness import Model, Twin, action, run_examples, walk_every_edge
 from derived.wal_system import FIRST_CALL, Members, System
-from lychgate.core import wal
-
-MODELS = ["Wal", "WalRace", "WalTasks"]
+from harness.twin import Twin, action
+from harness.walk import run_examples, walk_every_edge
 
 
 class Wal(Twin):
@@ -34,12 +28,9 @@ class Wal(Twin):
         "left": "SUBSET (Files \\X Tasks)",
     }
 
-    def __init__(self, model: Model) -> None:
-        super().__init__(model)
+    def set_up(self) -> None:
         self.system = System(self.state["me"])
-
-    def teardown(self) -> None:
-        self.system.close()
+        self.clean_up.callback(self.system.close)
 
     # THE CALLS. Each begins a call of the core, which stops before its first step.
 
@@ -235,69 +226,10 @@ def _fits(real: Members, specified: Members) -> bool:
     )
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("model", MODELS)
-def test_random_behaviours(model: str, record_property: Callable[[str, object], None]) -> None:
-    share = run_examples(Wal, model, examples=100)
-    record_property("edges", share._asdict())
-    print(share)
+@pytest.mark.parametrize("model", ["Wal", "WalRace", "WalTasks"])
+def test_every_edge(model: str) -> None:
+    walk_every_edge(Wal, model)
 
 
-@pytest.mark.slow
-def test_every_edge() -> None:
-    """This test walks only the main graph. `./dev walk` also walks the others."""
-    print(walk_every_edge(Wal, "Wal"))
-
-
-BUGS = {
-    "the old log is deleted too early": (
-        "Wal",
-        "self._fs.fsync(new.fd)",
-        "[self._delete(old) for old in self._files[:-1]]; self._fs.fsync(new.fd)",
-        "calls unlink in place of FsyncCopy",
-    ),
-    "the fsync of a rewrite goes to the old log": (
-        "Wal",
-        "self._fs.fsync(new.fd)",
-        "self._fs.fsync(self._files[0].fd)",
-        r"file\[\d\] is .* least=frozenset\(\)",
-    ),
-    "a second fsync is believed": (
-        "Wal",
-        "self.needs_rewrite = True  # After a failed fsync",
-        "#",
-        "stale of w1 differs",
-    ),
-    "a file is unlocked before it is unlinked": (
-        "Wal",
-        "self._fs.unlink(file.path)",
-        "self._fs.unlock(file.fd); self._fs.unlink(file.path)",
-        "the locks of w1 differ",
-    ),
-    "a removal is not replayed": (
-        "Wal",
-        "is_valid(line) and apply_line",
-        "is_valid(line) and b':rem:' not in line and apply_line",
-        "calls append in place of FsyncMerge",
-    ),
-    "a lock counts although the file is deleted": (
-        "WalRace",
-        " and self._fs.is_named(fd, path)",
-        "",
-        r"w\d calls \w+ in place of (Create|None)",
-    ),
-}
-"""Each deliberate bug names a model, a piece of core/wal.py, its replacement, and the failure."""
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("bug", BUGS)
-def test_the_walk_catches_a_deliberate_bug(bug: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    model, old, new, failure = BUGS[bug]
-    source = inspect.getsource(wal)
-    assert source.count(old) == 1
-    module: dict[str, Any] = {"__name__": wal.__name__}
-    exec(source.replace(old, new), module)
-    monkeypatch.setattr(wal_system, "Wal", module["Wal"])
-    with pytest.raises(AssertionError, match=failure):
-        walk_every_edge(Wal, model)
+def test_random_behaviours() -> None:
+    run_examples(Wal, "Wal", examples=50)

@@ -1,8 +1,7 @@
 """Each function here checks how the delivery queue treats damaged files.
 
 The checks run on the simulated disk, so that they can open thousands of damaged directories in
-seconds. test_delivery_damage.py runs them on the engine. test_delivery_mutants.py requires them to
-fail on broken versions of the engine.
+seconds. test_delivery_damage.py runs them on the engine.
 """
 
 from __future__ import annotations

@@ -18,11 +18,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, TypeVar
 
+from engine.step_names import step_of
+from harness.scheduler import SystemCall
 from lychgate import Disk
 from lychgate.core.fs import OpenMode, Status
 from lychgate.disk.os_fs import OsFs
-from lychgate_tools.simulator.stepping import SystemCall
-from lychgate_tools.simulator.steps import step_of
 
 R = TypeVar("R")
 

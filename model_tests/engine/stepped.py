@@ -21,10 +21,11 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from harness.scheduler import Process, Scheduler
+from harness.stepping import SteppedCall, SteppingFs
 from lychgate import DeadTasksLockTimeout, Disk
 from lychgate.core import lock, wal
 from lychgate.disk.os_fs import OsFs
-from lychgate_tools.simulator.stepping import SteppedThread, SteppingFs
 
 LIFE_S = 120
 LOCK_ATTEMPTS = 4  # The limit is low so that the tests also reach time-outs (D14).
@@ -96,7 +97,7 @@ class SteppedWorker:
         self._link.close()
 
 
-def _step(call: SteppedThread, count: int) -> Answer:
+def _step(call: SteppedCall, count: int) -> Answer:
     """Take steps of a call. This function runs in the worker's process."""
     for _ in range(count):
         if call.next_call is None:
@@ -125,21 +126,22 @@ def _serve(link: socket.socket, path: Path, frequency: float) -> None:
     signal.alarm(LIFE_S)
     setattr(lock, "ATTEMPTS_MAX", LOCK_ATTEMPTS)
     setattr(wal, "ROTATE_BYTES", ROTATE_BYTES)
-    fs, disk = SteppingFs(NoSync()), None
+    process = Process(Scheduler(), os.getpid())
+    fs, disk = SteppingFs(NoSync(), process.scheduler), None
 
     def open_disk() -> None:
         nonlocal disk
         disk = Disk(path, fsync_frequency=frequency, fs=fs)
         disk.read_tasks([])
 
-    call: SteppedThread | None = None
+    call: SteppedCall | None = None
     with link.makefile("rw", encoding="utf-8") as lines:
         for line in lines:
             order, *arguments = json.loads(line)
             if order == "begin":
                 method, *rest = arguments
                 function = open_disk if method == "open" else getattr(disk, method)
-                call = SteppedThread(partial(function, *rest))
+                call = SteppedCall(process, partial(function, *rest))
             assert call is not None
             answer = _step(call, arguments[0] if order == "step" else 0)
             lines.write(json.dumps([answer.at, answer.result, answer.error]) + "\n")

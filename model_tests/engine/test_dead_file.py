@@ -12,6 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from engine.faults import Fault, Store, stop_after
+from lychgate import Disk
 from lychgate.core import lines
 from lychgate.core.dead_letters import DeadLetters, Removal
 from lychgate.core.fs import OpenMode
@@ -22,7 +23,6 @@ from lychgate.records import TRACEBACK_TEXT_MAX
 from lychgate_conformance.powercut.state import DIRECTORY, crash_state_of
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.machine import Machine
-from lychgate_tools.simulator.starts import open_disk
 
 
 def append_raw(store: Store, data: bytes) -> None:
@@ -303,7 +303,7 @@ def test_a_removal_drops_exactly_the_records_of_its_ids(stored: list[str], ids: 
 
     See requirements D12 and D26.
     """
-    with open_disk(SimFs(Machine()), 0.0) as disk:
+    with Disk("/store", fs=SimFs(Machine())) as disk:
         for task_id in stored:
             disk.add_dead_task(task_id, None, None, "Job", 1)
         assert disk.remove_dead_tasks(ids) == len(ids.intersection(stored))

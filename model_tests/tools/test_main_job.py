@@ -45,7 +45,7 @@ def test_every_part_with_tlc_selects_models(
 
 def test_a_run_goes_from_the_specification_to_the_suite() -> None:
     commands = [part.command[1] for part in main_job.main_parts(PLACE, has_strace=True)]
-    assert commands == ["check", "machine", "conform"]
+    assert commands == ["check", "walk", "conform"]
 
 
 def test_no_part_overwrites_the_report_of_another() -> None:
@@ -103,11 +103,12 @@ def test_a_summary_counts_only_what_went_as_expected() -> None:
     models[0]["problems"] = ["it violates an invariant"]
     said = main_job.summarise(report)
     assert said.startswith("0 models held") and "1 model did NOT give" in said
-    machine = {"machine": "M", "examples": 5, "failure": "", "taken": 30, "edges": 1000}
-    assert "30 of 1,000 edges" in main_job.summarise(machine)
-    assert "differs from" in main_job.summarise({"machine": "M", "failure": "live differs"})
-    walked = {"models": [{"edges": 1200, "walked": 1100}], "not_walked": {}}
-    assert "only 1,100 of 1,200 edges" in main_job.summarise(walked)
+    walked = {"model": "M", "examples": 0, "failure": "", "taken": 90, "edges": 90}
+    sampled = {"model": "N", "examples": 5, "failure": "", "taken": 30, "edges": 1000}
+    said = main_job.summarise({"models": [walked, sampled], "not_walked": {}})
+    assert "all 90 edges of M, and on 30 of the 1,000 edges of N" in said
+    failed = {"models": [walked, sampled | {"failure": "live differs"}], "not_walked": {}}
+    assert "differs from N" in main_job.summarise(failed)
     assert main_job.summarise({"counts": {"pass": 3, "fail": 0}}) == "3 pass"
     assert main_job.summarise([{"verdict": "confirmed"}] * 2) == "2 confirmed"
 

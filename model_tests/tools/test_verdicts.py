@@ -54,13 +54,17 @@ def _passed_model(model: manifest.TlcModel) -> dict[str, Any]:
     }
 
 
+def _machine_report(**row: object) -> dict[str, Any]:
+    return {"models": [{"model": "DeadLetter", "examples": 20, **row}]}
+
+
 def passing(has_strace: bool = True) -> Any:
     """Return reports in which every model and case that `./run` chooses has passed."""
     models = [_passed_model(it) for it in manifest.load(own_spec()).models if it.main]
     tlc = {"models": models, "not_checked": [], "dead_actions": [], "dead_clauses": []}
     actions = ["PowerCut", *(action for protocol in PROTOCOLS for action in protocol.actions)]
     shares = {action: {"taken": 2, "edges": 10} for action in actions}
-    machine = {"failure": "", "taken": 36, "edges": 180, "actions": shares}
+    machine = _machine_report(failure="", taken=36, edges=180, actions=shares)
     cases = parse(list(main_job.main_parts(Path("/nowhere"), has_strace)[-1].command)).case
     results = [
         {"id": case, "verdict": "pass", "message": "", "partial": "", "replay": ""}
@@ -141,15 +145,15 @@ def test_a_part_of_the_specification_that_no_model_reaches_fails(key: str) -> No
 
 
 def test_a_failure_of_the_machine_clears_no_protocol() -> None:
-    reports = passing()._replace(machine={"failure": "live differs"})
+    reports = passing()._replace(machine=_machine_report(failure="live differs"))
     assert columns(reports)[MACHINE] == "FFFFFF"
     assert "cannot tell which" in sentences(reports, 0, MACHINE)
 
 
 def test_an_action_that_no_example_took_is_not_checked() -> None:
     reports = passing()
-    reports.machine["actions"]["Fsync"]["taken"] = 0
-    del reports.machine["actions"]["Repair"]
+    reports.machine["models"][0]["actions"]["Fsync"]["taken"] = 0
+    del reports.machine["models"][0]["actions"]["Repair"]
     assert columns(reports)[MACHINE] == "+?~+++"
     assert "No example took `Fsync`" in sentences(reports, 2, MACHINE)
 
@@ -213,7 +217,7 @@ def test_the_page_says_what_was_left_out(tmp_path: Path) -> None:
 
 def test_the_page_shows_the_evidence_of_failures_as_text(tmp_path: Path) -> None:
     reports = with_case("L3-DLQ-001", verdict="fail", message="<w> is lost\n<x> too", replay="<y>")
-    html = rendered(reports._replace(machine={"failure": "<z> differs"}), tmp_path)
+    html = rendered(reports._replace(machine=_machine_report(failure="<z> differs")), tmp_path)
     for letter in "wxyz":
         assert f"&lt;{letter}&gt;" in html and f"<{letter}>" not in html
 
@@ -240,15 +244,15 @@ def test_real_reports_give_verdicts_and_a_counterexample(
 
     reports = Reports(
         report("check", "DeadLetterNoRepair"),
-        report("machine", "DeadLetterAlone", "--examples", "20"),
+        report("walk", "--sample", "DeadLetterAlone", "--examples", "20"),
         report("conform", "--mutant", "no-tail-repair", "--case=L0-DMG-004", "--case=L1-KILL-002"),
         has_strace=True,
     )
     assert columns(reports)[TLC] == "?~????" and columns(reports)[SUITE] == "?F~???"
     assert reports.machine and "F" not in columns(reports)[MACHINE]
     for count in ("taken", "edges"):
-        shares = reports.machine["actions"].values()
-        assert 0 < sum(share[count] for share in shares) == reports.machine[count]
+        shares = reports.machine["models"][0]["actions"].values()
+        assert 0 < sum(share[count] for share in shares) == reports.machine["models"][0][count]
 
     path = tmp_path / "index.html"
     path.write_text(rendered(reports, tmp_path, has_passed=False), encoding="utf-8")

@@ -6,6 +6,7 @@ This module has no rule of its own. It asks `timeline` and `listing`, which also
 from __future__ import annotations
 
 from collections.abc import Iterable
+from itertools import islice
 
 from lychgate_conformance.powercut.listing import EXHAUSTIVE_MAX, Cuts
 from lychgate_conformance.powercut.micro_ops import Recorder
@@ -31,9 +32,13 @@ class Moment:
                 found[state] = state
         return list(found.values())
 
-    def contents(self, inode: int) -> set[bytes]:
-        """Return every content that a file may have, whatever happens to its names."""
-        return {self._bytes(inode, cut) for cut in self._cuts(self._replay.of_file[inode])}
+    def contents(self, inode: int, budget: int | None = None) -> set[bytes]:
+        """Return every content that a file may have, whatever happens to its names.
+
+        With a `budget`, try only that many cuts, which are the most revealing ones.
+        """
+        cuts = self._cuts(self._replay.of_file[inode], budget)
+        return {self._bytes(inode, cut) for cut in cuts}
 
     def entries(self, directory: int, *names: str) -> list[dict[str, int]]:
         """Return every way in which a directory may hold these names, or all of its names."""
@@ -50,10 +55,10 @@ class Moment:
         wanted = [(directory, name) for name in sorted(self._replay.names[directory])]
         return self._entries(wanted, self._timeline.losing(self._at, self._timeline.numbers))
 
-    def _cuts(self, numbers: Iterable[int]) -> Iterable[Cut]:
+    def _cuts(self, numbers: Iterable[int], budget: int | None = None) -> Iterable[Cut]:
         part = self._timeline.only(numbers)
-        assert len(part.pending(self._at)) <= EXHAUSTIVE_MAX, "the run is small"
-        return dict.fromkeys(cut for _, cut in Cuts(part, [self._at]))
+        assert budget or len(part.pending(self._at)) <= EXHAUSTIVE_MAX, "the run is small"
+        return dict.fromkeys(cut for _, cut in islice(Cuts(part, [self._at]), budget))
 
     def _entries(self, wanted: list[tuple[int, str]], cut: Cut) -> dict[str, int]:
         found = ((it[1], self._replay.inode_of(it, cut)) for it in wanted)

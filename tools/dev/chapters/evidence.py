@@ -10,14 +10,12 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Callable
-from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 from typing import Any
 
-from dev.chapters.chapter import Chapter, Switch, chapters, switches
-from dev.walk import bindings
-from lychgate_conformance.mutants import planted
+from dev import harness
+from dev.chapters.chapter import Chapter, chapters, switches
 from lychgate_tools.check import manifest
 from lychgate_tools.check.spec_dir import own_spec
 from lychgate_tools.check.spec_text import without_comments
@@ -62,9 +60,14 @@ def outdated(entries: dict[str, Entry]) -> dict[str, Callable[[], Entry]]:
     for name, task in tlc_tasks().items():
         if entries.get(name, {}).get("digest") != _digest(task):
             stale[name] = partial(run_tlc, task)
-    for name, switch in switches().items():
-        if name not in entries or replay(switch, entries[name]) != entries[name]["error"]:
-            stale[name] = partial(shrink, switch)
+    examples = [
+        (it.mutant.name, it.machine_model, entries.get(name, {}).get("steps", []))
+        for name, it in switches().items()
+    ]
+    errors = harness.ask("replay", examples=examples)
+    for name, (bug, model, _), error in zip(switches(), examples, errors, strict=True):
+        if error != entries.get(name, {}).get("error"):
+            stale[name] = partial(harness.ask, "shrink", bug=bug, model=model)
     return stale
 
 
@@ -137,52 +140,3 @@ def behaviour(entry: Entry) -> Behaviour:
         values = {name: parse(text) for name, text in changes.items() if name != "action"}
         states.append(states[-1] | values)
     return Behaviour(states[1:], [it["action"] for it in entry["states"][1:]])
-
-
-# HYPOTHESIS.
-
-
-def shrink(switch: Switch) -> Entry:
-    """Let Hypothesis find a failure of the broken core. Return its shrunk steps and its error."""
-    harness, machine = bindings.machine("DeadLetter")
-    examples: list[list[str]] = []
-
-    def teardown(twin: Any) -> None:
-        machine.teardown(twin)
-        examples.append([_call(twin.model, *step) for step in twin.taken])
-        twin.taken.clear()
-
-    recording = type(machine.__name__, (machine,), {"teardown": teardown})
-    options = {"derandomize": True, "report_multiple_bugs": False, "phases": ("generate", "shrink")}
-    with planted(switch.mutant):
-        try:
-            harness.run_examples(recording, switch.machine_model, 2000, **options)
-        except Exception as error:  # Hypothesis has run the smallest example last.
-            return {"steps": examples[-1], "error": _first_line(error)}
-    raise UserError(f"Hypothesis has found no failure of {switch.name}", ExitCode.SHORT)
-
-
-def _call(model: Any, state: int, rule: str, target: int) -> str:
-    return next(repr(edge) for edge in model.edges(state, rule) if edge.target == target)
-
-
-def replay(switch: Switch, entry: Entry) -> str:
-    """Take the recorded steps in the broken core. Return the error of the last one, if any."""
-    harness, machine = bindings.machine("DeadLetter")
-    model = harness.load(machine, switch.machine_model)
-    with planted(switch.mutant), ExitStack() as stack:
-        twin = machine(model)
-        stack.callback(twin.teardown)
-        twin.check()
-        for number, call in enumerate(entry["steps"], 1):
-            edges = model.edges(twin.state.number, call.partition("(")[0])
-            try:
-                twin.take(next(edge for edge in edges if repr(edge) == call))
-                twin.check()
-            except Exception as error:
-                return _first_line(error) if number == len(entry["steps"]) else ""
-    return ""
-
-
-def _first_line(error: Exception) -> str:
-    return f"{type(error).__name__}: {error}".splitlines()[0]

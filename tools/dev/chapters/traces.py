@@ -76,7 +76,7 @@ def consequences(switch: Switch) -> Consequences:
     hypothesis = (
         "The Hypothesis machine notices that the code no longer takes the steps of the "
         "specification. It shrinks the failure to these calls of its rules. The last line says how "
-        "the code, which it calls the core, then differs from the specification."
+        "the code then differs from the specification."
     )
     return Consequences(
         gap=excerpts.gap(switch),

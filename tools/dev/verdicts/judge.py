@@ -172,26 +172,32 @@ def _other_models(report: Report) -> Verdict:
 
 
 def _machine(protocol: Protocol | None, report: Report) -> Verdict:
-    if report["failure"]:
+    if any(row["failure"] for row in report["models"]):
         # The step at which the machine notices a bug may belong to another protocol than the bug.
         sentence = (
             "The code differs from the specification. The machine runs all five protocols "
             "together, so it cannot tell which of them has the bug."
         )
         return Verdict([Finding(Status.FAILED, sentence)])
-    shares = report["actions"]
+    rows = report["models"]
     own = {action for it in PROTOCOLS for action in it.actions}
-    actions = protocol.actions if protocol else sorted(shares.keys() - own)
-    taken = {action: shares.get(action, {}).get("taken", 0) for action in actions}
-    edges = sum(shares[action]["edges"] for action in actions if action in shares)
-    findings = []
-    if tried := [action for action in actions if taken[action]]:
-        share = f"{sum(taken.values()):,} of {counted(edges, 'edge')}"
-        sentence = f"The code matched the specification on {share} of {_listed(tried)}."
-        findings.append(Finding(Status.PASSED, sentence))
-    if untried := [action for action in actions if not taken[action]]:
+    others = sorted({action for row in rows for action in row["actions"]} - own)
+    actions = protocol.actions if protocol else others
+    findings, untried, total = [], list(actions), 0
+    for row in rows:
+        shares = {it: row["actions"][it] for it in actions if it in row["actions"]}
+        if tried := [action for action, share in shares.items() if share["taken"]]:
+            taken, edges = (
+                sum(it[count] for it in shares.values()) for count in ("taken", "edges")
+            )
+            share = f"{taken:,} of {counted(edges, 'edge')} of {_listed(tried)}"
+            findings.append(
+                Finding(Status.PASSED, f"The code matched `{row['model']}` on {share}.")
+            )
+            untried, total = [action for action in untried if action not in tried], total + taken
+    if untried:
         findings.append(Finding(Status.NOT_CHECKED, f"No example took {_listed(untried, 'or')}."))
-    return Verdict(findings, counted(sum(taken.values()), "edge"))
+    return Verdict(findings, counted(total, "edge"))
 
 
 # --- the conformance suite --------------------------------------------------------------------

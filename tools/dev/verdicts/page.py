@@ -12,6 +12,7 @@ from urllib.parse import quote
 
 from dev.verdicts.judge import CHECKS, Report, Reports, Row, Status, Verdict, rows
 from dev.verdicts.protocols import MODEL, Protocol
+from dev.walk import command_of
 from lychgate_conformance import frame
 from lychgate_tools.check import manifest
 from lychgate_tools.check.spec_dir import locate
@@ -139,9 +140,10 @@ def _failures(reports: Reports) -> Iterator[str]:
     if reports.tlc and (result := _result(MODEL, reports.tlc)) and result["trace"]:
         title = draw.marked_up(f"`{MODEL}` {result['verdict']}")
         yield f'<h2 class="bad">{title}</h2>{_counterexample(result, reports.tlc)}'
-    if reports.machine and reports.machine["failure"]:
-        title = "The Hypothesis machine has found a difference"
-        yield _failure(title, reports.machine["failure"], "./dev machine")
+    for row in reports.machine["models"] if reports.machine else ():
+        if row["failure"]:
+            title = "The Hypothesis machine has found a difference"
+            yield _failure(title, row["failure"], command_of(row))
     for case in reports.suite["results"] if reports.suite else ():
         if case["verdict"] == "fail":
             yield _failure(f"`{case['id']}` has failed", case["message"], case["replay"])
@@ -155,12 +157,12 @@ def _failure(title: str, evidence: str, command: str) -> str:
 
 def _omissions(reports: Reports, left_out: str) -> Iterator[str]:
     yield left_out
-    if reports.machine and not reports.machine["failure"]:
-        taken, edges = reports.machine["taken"], reports.machine["edges"]
-        yield (
-            f"The Hypothesis machine took {taken:,} of {edges:,} edges, and left out the others. "
-            f"`./dev walk {MODEL}` takes them all."
-        )
+    for row in reports.machine["models"] if reports.machine else ():
+        if not row["failure"] and row["taken"] < row["edges"]:
+            yield (
+                f"The Hypothesis machine took {row['taken']:,} of {row['edges']:,} edges of "
+                f"`{row['model']}`. `./dev walk {row['model']}` takes them all."
+            )
     for case in reports.suite["results"] if reports.suite else ():
         if case["partial"]:
             yield f"`{case['id']}` tried only a sample: {case['partial']}."

@@ -20,10 +20,9 @@ from dataclasses import dataclass, field
 from functools import cache, lru_cache
 from typing import Any, NamedTuple, assert_never
 
-from dev.history import events as ev
-from dev.history.events import Event, Rules
-from dev.walk import graph
-from lychgate_tools.check.spec_dir import own_spec
+from harness import events as ev
+from harness import graph
+from harness.events import Event, Rules
 from lychgate_tools.tlc.values import mapping
 
 
@@ -81,11 +80,10 @@ class Model:
 
 @cache
 def _model(rules: Rules) -> Model:
-    spec = own_spec()
-    config = spec.config("queue/OneTask.cfg")
+    module, config = graph.source_of("OneTask")
     for name, value in (("CrashesMax", max(2, rules.crashes_max)), ("Atomic", rules.atomic)):
         config = re.sub(rf"{name} = \w+", f"{name} = {str(value).upper()}", config)
-    states = graph.load(spec.modules(), "OneTask", config)
+    states = graph.load(module, config)
     records: list[Any] = [mapping(states.value(it, "life")) for it in range(len(states.states))]
     lives = [Life(**record) for record in records]
     steps = {

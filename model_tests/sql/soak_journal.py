@@ -16,8 +16,8 @@ from dataclasses import asdict, replace
 from itertools import pairwise
 from pathlib import Path
 
-from dev.history import events
-from dev.history.events import Enqueued, Event, Heard, Killed, Silent, Started, Stopped, Time
+from harness import events
+from harness.events import Enqueued, Event, Heard, Killed, Silent, Started, Stopped, Time
 
 LEASE_S = 1.5
 

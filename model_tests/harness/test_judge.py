@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from dev.history.events import (
+from harness.events import (
     Began,
     Drained,
     Ended,
@@ -25,7 +25,7 @@ from dev.history.events import (
     Stopping,
     Time,
 )
-from dev.history.judge import Rejected, judge
+from harness.judge import Rejected, judge
 
 SQL, DISK = Rules(crashes_max=2), Rules(atomic=False, crashes_max=2)
 EMPTY = Seen({}, set())

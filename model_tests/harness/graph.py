@@ -23,7 +23,8 @@ from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
 
-from lychgate_tools.check.spec_dir import in_words
+from lychgate_tools.check import manifest
+from lychgate_tools.check.spec_dir import in_words, own_spec
 from lychgate_tools.tlc import cfg, toolchain
 from lychgate_tools.tlc.runner import Runner, TlcTask
 from lychgate_tools.tlc.values import Value, mapping, parse, render
@@ -62,15 +63,26 @@ class Graph:
         return parsed[index]
 
 
-def load(
-    modules: Mapping[str, str], root: str, config: str, signatures: Signatures | None = None
-) -> Graph:
+def small_models() -> dict[str, str]:
+    """Return the root module of each small model that holds."""
+    models = manifest.load(own_spec()).models
+    return {it.name: it.module for it in models if it.positive and it.time_class == "quick"}
+
+
+@cache
+def source_of(name: str) -> tuple[str, str]:
+    """Return the root module of a model, and the text of its configuration. Raise UserError."""
+    [model] = manifest.load(own_spec()).chosen([name], "")
+    return model.module, own_spec().config(model.config)
+
+
+def load(root: str, config: str, signatures: Signatures | None = None) -> Graph:
     """Return the graph of a model, from the cache or from TLC.
 
     With `signatures`, the action of an edge is its name, a space, and the tuple of its arguments
     as a TLA+ value. Raise `UserError` if the graph has an edge that fits no signature.
     """
-    modules = in_words(modules)
+    modules = in_words(own_spec().modules())
     if signatures:
         modules[_LABELLED] = _labelling_module(root, signatures)
         root, config = _LABELLED, f"{config}\nACTION_CONSTRAINT PrintArguments\n"

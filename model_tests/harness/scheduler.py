@@ -4,6 +4,8 @@ The scheduler may switch threads whenever one takes a lock, and it switches when
 seeded random generator picks the next thread, so a seed always gives the same history. Time
 advances only when all threads wait. `Process` implements the engine's ports for time and for
 threads. An event loop is scheduled like any other thread.
+
+A test that must choose each step itself uses `stepping.py`, which stops a thread of this scheduler.
 """
 
 from __future__ import annotations
@@ -17,7 +19,7 @@ from contextlib import suppress
 from contextvars import copy_context
 from functools import partial
 from random import Random
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 R = TypeVar("R")
 
@@ -27,6 +29,17 @@ _STEPS_AT_ONE_TIME_MAX = 100_000
 
 class Shutdown(BaseException):
     """This exception unwinds a thread after the simulation has ended."""
+
+
+class SystemCall(NamedTuple):
+    """Holds a method of a port, the path of the file that it touches, and its arguments.
+
+    Taking a lock is the call "acquire", whose argument is that lock.
+    """
+
+    name: str
+    path: str
+    arguments: tuple[Any, ...]
 
 
 def never() -> bool:
@@ -49,6 +62,7 @@ class Thread:
         self.is_ready: Callable[[], bool] = never
         self.deadline = 0.0
         self.goes_last = False  # Some races appear only if one thread is paused for many steps.
+        self.on_call: Callable[[SystemCall], None] = lambda call: None
         self.baton = threading.Lock()  # The thread runs when it has acquired this lock.
         self.baton.acquire()
 
@@ -66,7 +80,9 @@ class Scheduler:
     exception, the exception is appended to `failures`.
     """
 
-    def __init__(self, seed: int, switching: float, before_time_moves: Callable[[], None]) -> None:
+    def __init__(
+        self, seed: int = 0, switching: float = 0, before_time_moves: Callable[[], object] = never
+    ) -> None:
         self.now = 0.0
         self.clock_error = 0.0  # Somebody has set the wall clock ahead by this many seconds.
         self.random = Random(seed)
@@ -78,7 +94,7 @@ class Scheduler:
         self._driver_id = threading.get_ident()
         self._switching = switching
         self._before_time_moves = before_time_moves
-        self._time_moved_at_step = 0
+        self._progress_at_step = 0  # At this step, time has moved or the driver has run.
         self._last_step = math.inf
         self._started: list[tuple[Thread, threading.Thread]] = []
 
@@ -105,6 +121,10 @@ class Scheduler:
         if self.has_ended:
             raise Shutdown
 
+    def raise_failure(self) -> None:
+        if self.failures:
+            raise self.failures[0]
+
     def take_steps(self, steps: int) -> None:
         """Let the other threads take this many steps, and return in the middle of their work."""
         self._last_step = self.steps + steps
@@ -116,6 +136,11 @@ class Scheduler:
         if not self.is_driving():
             self.wait(never, seconds)
 
+    def reach(self, call: SystemCall) -> None:
+        """Announce a call of the current thread. Other threads may run before it is made."""
+        self.current.on_call(call)
+        self.pause()
+
     def pause(self) -> None:
         """Switch to another thread by chance, or because the caller's process is frozen."""
         if self.is_driving():
@@ -124,7 +149,7 @@ class Scheduler:
             raise Shutdown
         self.steps += 1
         must_wait = self.current.process.frozen_until > self.now or self.steps >= self._last_step
-        if must_wait or self.random.random() < self._switching:
+        if must_wait or self._is_spinning() or self.random.random() < self._switching:
             me = self.current
             me.goes_last = self.random.random() < 0.2
             self.wait(never, 0)
@@ -162,10 +187,13 @@ class Scheduler:
             self._choose_next()
             self.current.baton.release()
 
+    def _is_spinning(self) -> bool:
+        return self.steps - self._progress_at_step > _STEPS_AT_ONE_TIME_MAX
+
     def _choose_next(self) -> None:
         """Choose the thread that runs next. If all threads wait, advance the time first."""
         self.steps += 1
-        if self.steps - self._time_moved_at_step > _STEPS_AT_ONE_TIME_MAX:
+        if self._is_spinning():
             self.failures.append(AssertionError("a thread spins, and no time passes"))
         times = [thread.can_run_at(self.now) for thread in self.threads]
         soonest = min(times)
@@ -174,9 +202,9 @@ class Scheduler:
                 self._before_time_moves()
             except Exception as error:
                 self.failures.append(error)
-            self.now, self._time_moved_at_step = soonest, self.steps
+            self.now, self._progress_at_step = soonest, self.steps
         if self.failures or times[0] == soonest:
-            self.current = self._driver
+            self.current, self._progress_at_step = self._driver, self.steps
         else:
             ready = [it for it, at in zip(self.threads, times, strict=True) if at == soonest]
             self.current = self.random.choice([it for it in ready if not it.goes_last] or ready)
@@ -195,9 +223,13 @@ class Condition:
         self._depth = 0
         self._notifications = 0
 
+    @property
+    def is_held(self) -> bool:
+        return self._holder is not None
+
     def acquire(self, *, timeout: float = -1) -> bool:
         scheduler = self._scheduler
-        scheduler.pause()
+        scheduler.reach(SystemCall("acquire", "", (self,)))
         # The simulation has ended, and the driver needs the lock to clean up.
         if scheduler.has_ended:
             self._holder = None
@@ -255,45 +287,45 @@ class Process:
     """
 
     def __init__(self, scheduler: Scheduler, pid: int) -> None:
-        self._scheduler = scheduler
+        self.scheduler = scheduler
         self._pid = pid
         self.frozen_until = 0.0
 
     def freeze(self, seconds: float) -> None:
         """Pause all threads for this many seconds. A killed process is paused forever."""
-        self.frozen_until = max(self.frozen_until, self._scheduler.now + seconds)
+        self.frozen_until = max(self.frozen_until, self.scheduler.now + seconds)
         if seconds == math.inf:
-            self._scheduler.forget(self)
+            self.scheduler.forget(self)
 
     def now(self) -> float:
-        return self._scheduler.wall()
+        return self.scheduler.wall()
 
     def elapsed(self) -> float:
-        return self._scheduler.now
+        return self.scheduler.now
 
     def draw(self, most: int) -> int:
-        return self._scheduler.random.randint(0, most)
+        return self.scheduler.random.randint(0, most)
 
     def random(self, size: int) -> bytes:
-        return self._scheduler.random.randbytes(size)
+        return self.scheduler.random.randbytes(size)
 
     def pid(self) -> int:
         return self._pid
 
     def lock(self) -> Condition:
-        return Condition(self._scheduler)
+        return Condition(self.scheduler)
 
     def condition(self) -> Condition:
-        return Condition(self._scheduler)
+        return Condition(self.scheduler)
 
     def current(self) -> int:
-        return id(self._scheduler.current)
+        return id(self.scheduler.current)
 
     def start(self, function: Callable[[], object], name: str) -> None:
-        self._scheduler.start(self, function, name)
+        self.scheduler.start(self, function, name)
 
     def sleep(self, seconds: float) -> None:
-        self._scheduler.sleep(seconds)
+        self.scheduler.sleep(seconds)
 
     def call(self, function: Callable[[], R]) -> asyncio.Future[R]:
         ended: Future[R] = Future()
@@ -311,7 +343,7 @@ class Process:
     call_for_long = call
 
     def result(self, future: Future[R]) -> R:
-        self._scheduler.wait(future.done)
+        self.scheduler.wait(future.done)
         return future.result()
 
 

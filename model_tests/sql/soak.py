@@ -1,48 +1,33 @@
-"""`./dev soak` lets the specification judge random histories of real processes (Q10).
+"""Makes a random history with real worker processes on a real database, for the judge (Q10).
 
-In each round, a producer enqueues tasks that are delayed, share keys, fail, or kill their worker,
+A producer enqueues tasks that are delayed, share keys, fail, or kill their worker,
 and retries dead tasks. Meanwhile workers are killed, stopped and frozen, and lose their
 connections. Afterwards the workers empty the queue, and the judge reads the history.
-
-The exit code is 0 if the specification allows every history, and 1 if it rejects one. It is 2 if
-no server can be started here, and 3 if the database cannot be reached or is not empty.
 """
 
 from __future__ import annotations
 
-import argparse
 import os
 import random
 import signal
 import subprocess
 import sys
-import tempfile
 import time
-from collections import Counter
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager, suppress
-from dataclasses import asdict, dataclass
+from contextlib import closing, suppress
+from dataclasses import dataclass
 from itertools import count
 from pathlib import Path
 
-from dev.history import events
-from dev.history.judge import Rejected, judge
-from dev.soak.journal import LEASE_S, Journal
-from dev.soak.worker import LIMITS, MAX_RETRIES, TASKS, act
-from lychgate import ConfigError, NotRetriable, Queue, SchemaError, Sql, SqlError
+from harness import events
+from harness.judge import Rejected
+from lychgate import NotRetriable, Queue, Sql, SqlError
 from lychgate.queue.job import from_json
-from lychgate.sql.options import driver_of
-from lychgate.sql.schema import apply, check, status
-from lychgate_tools.sql_server import SERVERS, connected
-from lychgate_tools.ui import ExitCode, Progress, UserError, print_json
+from lychgate_tools.sql_server import connected
+from sql.soak_journal import LEASE_S, Journal
+from sql.soak_worker import LIMITS, MAX_RETRIES, TASKS, act
 
-EXAMPLE = """./dev soak
-  ./dev soak --engine mariadb --workers 8 --rounds 20
-  ./dev soak 'postgresql://app@db.example/test'
-
-Without a URL, the command starts a server in a temporary directory. The tables must be empty."""
-
+_PATH = os.pathsep.join(sys.path)
 RULES = events.Rules(crashes_max=LIMITS.crashes_max)
 DISRUPTIONS = (signal.SIGKILL, signal.SIGSTOP, signal.SIGUSR1, signal.SIGTERM)
 DISRUPTION_EVERY_S = 0.7
@@ -55,7 +40,7 @@ CLOCK_SLACK_S = 0.1
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """Holds the size of one round. The first task kills every worker that runs it."""
+    """Holds the size of one history. The first task kills every worker that runs it."""
 
     tasks: int = 200
     workers: int = 3
@@ -87,8 +72,8 @@ class Fleet:
             while len(self._processes) < self._size:
                 name = f"w{next(self._numbers)}"
                 self._processes[name] = subprocess.Popen(
-                    [sys.executable, "-m", "dev.soak.worker", str(self._journal.path), name],
-                    env={**os.environ, "LYCHGATE_SQL_URL": self._url},
+                    [sys.executable, "-m", "sql.soak_worker", str(self._journal.path), name],
+                    env={**os.environ, "LYCHGATE_SQL_URL": self._url, "PYTHONPATH": _PATH},
                     stdin=subprocess.DEVNULL,
                 )
             time.sleep(0.02)
@@ -115,8 +100,7 @@ class Fleet:
         return [name for name in started if name not in self._thaw_at]
 
     def _record_exit(self, name: str) -> None:
-        if self._processes.pop(name).returncode > 0:
-            raise UserError(f"worker {name} has failed; its error is above", ExitCode.SHORT)
+        assert self._processes.pop(name).returncode <= 0, f"worker {name} has failed"
         # The server may still commit what the process has sent to it.
         self._journal.record(events.Killed(name), at=time.monotonic() + LEASE_S / 5)
 
@@ -164,9 +148,7 @@ def _rows_in(url: str, table: str) -> int:
 
 
 def soak(url: str, plan: Plan, path: Path) -> list[events.Event]:
-    """Make one history in a database with empty tables. Raise SqlError and UserError."""
-    if _rows_in(url, "lychgate_tasks") or _rows_in(url, "lychgate_dead_tasks"):
-        raise UserError("this database already has tasks; name one whose tables are empty")
+    """Make one history in a database with empty tables."""
     path.touch()
     journal, chance, backend = Journal(path), random.Random(plan.seed), Sql(url)
     with Queue(backend, registry=TASKS) as queue:
@@ -189,83 +171,3 @@ def soak(url: str, plan: Plan, path: Path) -> list[events.Event]:
         raise Rejected("A task has two records among the dead tasks.")
     stored: set[str] | None = None if _rows_in(url, "lychgate_tasks") else set()
     return [*journal.history(), events.Drained(), events.Seen(attempts, stored)]
-
-
-def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument(
-        "url", nargs="?", help="a database with empty tables (default: start a server)"
-    )
-    parser.add_argument(
-        "--engine",
-        choices=("sqlite", *SERVERS),
-        default="postgres",
-        help="without a URL: use this kind of database (default: %(default)s)",
-    )
-    defaults = {"rounds": 3, **asdict(Plan())}
-    for name, what in (
-        ("rounds", "make and judge N histories"),
-        ("tasks", "enqueue N tasks in each round"),
-        ("workers", "run N workers at a time"),
-        ("disruptions", "kill, freeze, disconnect or stop a worker N times in each round"),
-        ("seed", "make the random choices with this seed"),
-    ):
-        parser.add_argument(
-            f"--{name}",
-            type=int,
-            default=defaults[name],
-            metavar="N",
-            help=f"{what} (default: %(default)s)",
-        )
-
-
-def run(args: argparse.Namespace) -> int:
-    if min(args.rounds, args.tasks, args.workers) < 1 or args.disruptions < 0:
-        wrong = "--rounds, --tasks and --workers must be at least 1, and --disruptions at least 0"
-        raise UserError(wrong, ExitCode.USAGE)
-    counts: Counter[str] = Counter()
-    rejection = None
-    try:
-        with (
-            tempfile.TemporaryDirectory(prefix="lychgate-soak-") as directory,
-            _place(args, directory) as url,
-            Progress("soak", args.rounds, "rounds") as progress,
-        ):
-            for number in range(args.rounds):
-                progress.update(number, "")
-                plan = Plan(args.tasks, args.workers, args.disruptions, args.seed + number)
-                history = soak(url, plan, Path(directory, f"journal-{number}"))
-                counts.update(type(event).__name__ for event in history)
-                judge(history, RULES)
-    except Rejected as error:
-        rejection = str(error)
-    except ConfigError as error:
-        raise UserError(str(error), ExitCode.USAGE) from error
-    except (SqlError, SchemaError) as error:
-        raise UserError(str(error), ExitCode.FAULT) from error
-    if args.json:
-        print_json({"events": dict(counts), "rejection": rejection})
-    else:
-        print(
-            f"{counts['Enqueuing']:,} enqueues led to {counts['Began']:,} runs in "
-            f"{counts['Started']} workers, and {counts['Retrying']} calls of retry_dead."
-        )
-        print(rejection or "The specification allows every history.")
-    return ExitCode.SHORT if rejection else ExitCode.OK
-
-
-@contextmanager
-def _place(args: argparse.Namespace, directory: str) -> Iterator[str]:
-    """Yield the URL of a database that has the tables."""
-    if args.url is not None:
-        driver = driver_of(args.url, str)
-        check(driver, status(driver))
-        yield args.url
-    elif args.engine in SERVERS:
-        with SERVERS[args.engine]() as server:
-            url = server.new_schema()
-            apply(driver_of(url, str))
-            yield url
-    else:
-        url = f"sqlite:///{directory}/tasks.db"
-        apply(driver_of(url, str))
-        yield url

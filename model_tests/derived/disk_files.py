@@ -1,0 +1,60 @@
+"""Decodes the files of `Disk` without the engine, so that no bug can hide behind the same bug here.
+
+The id of a task is any text, a slash, and the task's name in the specification.
+"""
+
+from __future__ import annotations
+
+import json
+from functools import lru_cache
+from typing import Any
+from zlib import crc32
+
+from lychgate_tools.tlc.values import Fn
+
+PREFIX = "p-"
+LIVE, COPY, LOCK = (f"{PREFIX}dead_tasks{end}" for end in ("-0", "-0.tmp", ".lock"))
+LOG = f"{PREFIX}0-"
+
+AWKWARD = 'a:%41"\\\n\0é\U0001f600'
+"""Ids and values consist of these characters, which the formats must quote."""
+
+File = Fn
+"""A member of the set `File` of DeadLetter.tla."""
+
+
+def task_of(task_id: str) -> str:
+    return task_id.rpartition("/")[2]
+
+
+def line_of(body: bytes) -> bytes:
+    return b"%08x:%b\n" % (crc32(body), body)
+
+
+def valid_bodies(data: bytes) -> list[bytes]:
+    return [line[9:] for line in data.split(b"\n")[:-1] if line + b"\n" == line_of(line[9:])]
+
+
+@lru_cache(maxsize=4096)
+def dead_records(data: bytes) -> list[dict[str, Any]]:
+    """Return the fields of the valid lines of a dead-letter file."""
+    return [json.loads(body) for body in valid_bodies(data)]
+
+
+@lru_cache(maxsize=4096)
+def as_file(data: bytes) -> File:
+    """Return the content of a dead-letter file as a member of `File`."""
+    tasks = frozenset(task_of(record["task_id"]) for record in dead_records(data))
+    return Fn([("recs", tasks), ("torn", data[-1:] not in (b"", b"\n"))])
+
+
+def log_entry(body: bytes) -> tuple[str, str]:
+    """Return the verb of a line of a log, and its task."""
+    verb, quoted_id = body.decode().split(":")[:2]
+    return verb, task_of(quoted_id)
+
+
+@lru_cache(maxsize=4096)
+def waiting_tasks(log: bytes) -> frozenset[str]:
+    last_verb = {task: verb for verb, task in map(log_entry, valid_bodies(log))}
+    return frozenset(task for task, verb in last_verb.items() if verb == "add")

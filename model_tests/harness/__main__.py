@@ -1,0 +1,23 @@
+"""Does one job of `jobs.py` for a tool: `python -m harness JOB ARGUMENTS`, both ways in JSON.
+
+`tools/dev/harness.py` is the other end.
+"""
+
+from __future__ import annotations
+
+import json
+import signal
+import sys
+
+from harness import jobs
+from lychgate_tools.ui import ExitCode, UserError
+
+if __name__ == "__main__":
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # Both signals must also end TLC.
+    try:
+        reply = {"result": getattr(jobs, sys.argv[1])(**json.loads(sys.argv[2]))}
+    except UserError as error:
+        reply = {"error": error.message, "code": error.code}
+    except KeyboardInterrupt:
+        sys.exit(ExitCode.INTERRUPTED)
+    print(json.dumps(reply))

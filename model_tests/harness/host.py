@@ -1,0 +1,93 @@
+"""Simulates one computer, with the directory of a store and the processes that use it."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Mapping
+from typing import Any, cast
+
+from harness.scheduler import Process, Scheduler
+from harness.stepping import SteppingFs
+from lychgate.core.lock import FLAG_BYTES
+from lychgate_conformance.powercut.micro_ops import Node
+from lychgate_conformance.powercut.state import DIRECTORY, crash_state_of
+from lychgate_tools.simulator.fs import SimFs
+from lychgate_tools.simulator.machine import Machine
+
+STORE = "/store"
+
+CUTS_MAX = 24
+"""A machine tries this many power cuts of a file after a step. The rest mostly tear other bytes."""
+
+
+class HostFs(SimFs):
+    """A pause of this process takes three seconds, so that it soon gives up waiting for a lock."""
+
+    def sleep(self, seconds: float) -> None:
+        self._machine.clock += 3
+
+
+class ShortFs(HostFs):
+    """The reads and appends of this process transfer fewer bytes than it asks for."""
+
+    def read(self, fd: int, offset: int, size: int) -> bytes:
+        is_flag = offset == 0 and size == FLAG_BYTES  # A short flag would only cost one more copy.
+        return super().read(fd, offset, size if is_flag else max(1, size - 1))
+
+    def append(self, fd: int, data: bytes) -> int:
+        return super().append(fd, data[:-1] or data)
+
+
+class HostProcess(Process):
+    """A process on a host. The engine gets `port`, and a test may use `fs` behind its back."""
+
+    def __init__(self, scheduler: Scheduler, fs: SimFs) -> None:
+        super().__init__(scheduler, fs.pid())
+        self.fs = fs
+        self.port = cast(Any, SteppingFs(fs, scheduler))
+
+    def kill(self) -> None:
+        self.freeze(math.inf)
+        self.fs.kill()
+
+
+class Host:
+    """A host begins with these files in STORE, or without that directory if they are None."""
+
+    def __init__(self, files: Mapping[str, bytes] | None, scheduler: Scheduler | None = None):
+        self.scheduler = scheduler or Scheduler()
+        self._processes: list[HostProcess] = []
+        self._mount(files, "boot")
+
+    def start(self, kind: Callable[[Machine], SimFs] = HostFs) -> HostProcess:
+        self._processes.append(HostProcess(self.scheduler, kind(self.machine)))
+        return self._processes[-1]
+
+    def power_cut(self, survivors: Mapping[str, bytes]) -> None:
+        """End all processes, and restart the host with these files."""
+        self._replace(survivors, f"{self.machine.boot}+")
+
+    def tamper(self, files: Mapping[str, bytes]) -> None:
+        """End all processes, and replace the files without a restart."""
+        self._replace(files, self.machine.boot)
+
+    def close(self) -> None:
+        self.scheduler.shut_down()
+
+    def inodes(self) -> dict[str, Node]:
+        """Return the files of the store by their names, as every process sees them."""
+        entries = self.machine.directory(STORE).entries if self.machine.has_dir(STORE) else {}
+        return {name: self.machine.disk.nodes[entries[name]] for name in sorted(entries)}
+
+    def files(self) -> dict[str, bytes]:
+        return {name: bytes(inode.data) for name, inode in self.inodes().items()}
+
+    def _replace(self, files: Mapping[str, bytes], boot: str) -> None:
+        while self._processes:
+            self._processes.pop().kill()
+        self._mount(files, boot)
+
+    def _mount(self, files: Mapping[str, bytes] | None, boot: str) -> None:
+        tree: dict[str, Any] = {} if files is None else {STORE[1:]: DIRECTORY}
+        tree |= {f"{STORE[1:]}/{name}": data for name, data in (files or {}).items()}
+        self.machine = Machine(crash_state_of(tree), boot=boot)

@@ -1,0 +1,101 @@
+"""The tools ask the harness for these jobs. The arguments and the results are JSON values."""
+
+from __future__ import annotations
+
+import gc
+import time
+import traceback
+from random import Random
+from typing import Any
+
+from dev.parallel import each
+from harness import graph
+from harness.machines import MACHINES, NOT_WALKED, excuse, machine_of
+from harness.twin import Twin, load
+from harness.walk import Difference, Share, follow, run_examples, walk_every_edge
+from lychgate_conformance.mutants import catalogue, planted
+from lychgate_tools.tlc import toolchain
+from lychgate_tools.ui import ExitCode, Progress, UserError
+
+Json = dict[str, Any]
+
+
+def walk(walked: list[str], sampled: list[str], examples: int, jobs: int) -> Json:
+    """Take every edge of some models, and random edges of others. By default, walk all."""
+    left_out: dict[str, str | None] = {}
+    if not walked and not sampled:
+        small = graph.small_models()
+        left_out = {it: excuse(it) for it in small.values() if it not in MACHINES} | NOT_WALKED
+        walked = [name for name in small if small[name] in MACHINES and name not in NOT_WALKED]
+    runs = [*((name, 0) for name in walked), *((name, examples) for name in sampled)]
+    for name, _ in runs:
+        machine_of(name)  # A wrong name must be reported before the work begins.
+    toolchain.find()  # Otherwise each process might download TLC for itself.
+    rows: list[Json] = []
+    with Progress("testing", len(runs), "models") as progress:
+        for row in each(runs, _run, min(jobs, len(runs)), None):
+            rows.append(row)
+            progress.update(len(rows), row["model"])
+    rows.sort(key=lambda row: runs.index((row["model"], row["examples"])))
+    return {"models": rows, "not_walked": left_out}
+
+
+def _run(run: tuple[str, int]) -> Json:
+    (name, examples), began = run, time.monotonic()
+    machine = machine_of(name)
+    row = {"model": name, "examples": examples, "states": len(load(machine, name).states)}
+    gc.freeze()  # The garbage collector would spend a third of the time on searching the graph.
+    try:
+        share = (
+            run_examples(machine, name, examples) if examples else walk_every_edge(machine, name)
+        )
+    except Difference as difference:
+        return row | {"failure": str(difference)}
+    except AssertionError as error:  # Hypothesis has added the shrunk steps to it as notes.
+        return row | {"failure": "".join(traceback.format_exception_only(error))}
+    except Exception as error:  # The code has raised this, so the traceback says where.
+        return row | {"failure": "".join(traceback.format_exception(error))}
+    return row | _counts(share) | {"failure": "", "seconds": round(time.monotonic() - began, 1)}
+
+
+def _counts(share: Share) -> Json:
+    actions = {it: {"taken": share.taken[it], "edges": share.edges[it]} for it in share.edges}
+    return {"taken": share.taken.total(), "edges": share.edges.total(), "actions": actions}
+
+
+def shrink(bug: str, model: str) -> Json:
+    """Let Hypothesis find a failure of a deliberate bug. Return its shrunk steps and its error."""
+    runs: list[Twin] = []
+    with planted(catalogue()[bug]):
+        try:
+            run_examples(machine_of(model), model, 2000, runs, repeatable=True)
+        except Exception as error:  # Hypothesis has run the smallest example last.
+            return {"steps": [*map(repr, runs[-1].taken)], "error": _first_line(error)}
+    raise UserError(f"Hypothesis has found no failure of {bug}", ExitCode.SHORT)
+
+
+def replay(examples: list[tuple[str, str, list[str]]]) -> list[str]:
+    """Repeat examples, each with a bug, a model and steps. Return the error of each last step."""
+    return [_replay(*example) for example in examples]
+
+
+def _replay(bug: str, name: str, steps: list[str]) -> str:
+    machine = machine_of(name)
+    model = load(machine, name)
+    path, state = [], model.initial
+    for step in steps:
+        edge = next((edge for edge in model.edges[state] if repr(edge) == step), None)
+        if edge is None:
+            return ""  # The specification has changed, and no longer allows this step.
+        path.append(edge)
+        state = edge.target
+    with planted(catalogue()[bug]):
+        try:
+            follow(machine(model), path, Random(0), checked=set())
+        except Difference as difference:
+            return _first_line(difference.__cause__) if difference.steps == path else ""
+    return ""
+
+
+def _first_line(error: BaseException | None) -> str:
+    return f"{type(error).__name__}: {error}".splitlines()[0]

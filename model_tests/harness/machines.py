@@ -1,0 +1,64 @@
+"""Says which machine holds the code to each TLA+ module, and why the other modules have none."""
+
+from __future__ import annotations
+
+from pkgutil import resolve_name
+
+from harness import graph
+from harness.twin import Twin
+from lychgate_tools.ui import ExitCode, UserError
+
+MACHINES = {
+    "DeadLetter": "derived.test_dead_letter:DeadLetter",
+    "Delivery": "derived.test_delivery:Delivery",
+    "DeliverySpace": "derived.test_delivery_space:DeliverySpace",
+    "DeliverySpec": "derived.test_delivery_leases:DeliveryLeases",
+    "GroupCommit": "derived.test_group_commit:GroupCommit",
+    "Sql": "derived.test_sql_store:SqlStore",
+    "Wal": "derived.test_wal:Wal",
+}
+
+_DETAIL = "it shows the system calls inside the steps of DeadLetter, which the code is held to"
+
+WITHOUT_MACHINE = {
+    "MCLock": _DETAIL,
+    "MCDeadTasks": _DETAIL,
+    "BackendSpec": "it has only guarantees, which the conformance suite checks",
+    "OneTask": "it judges the histories of the queue's machine, and is not walked",
+    "Queue": "it refines OneTask, which judges the histories of the queue",
+    "Handover": "the engine does not follow it step by step",
+    "WalRefinement": "it only adds a derived variable to Wal, whose own graphs are walked",
+    "Journal": "it is a rejected design, which the engine does not use",
+    "SharedLock": "it is the lock of the original design, which the engine does not use",
+    "DeadTasksRefines": "it only compares two modules",
+    "DeadLetterInductive": "it is a part of a proof about DeadLetter, which has the steps",
+    "DeadLetterSanity": "it only checks DeadLetter, which has the steps",
+    "DeadLetterThree": "it only adds symmetry to DeadLetter, which has the steps",
+    "AtomicReplace": "it is an example for other people's specifications",
+    "FileSystemExamples": "it only shows what we assume of a disk",
+}
+
+NOT_WALKED = {
+    "DeadLetterProgress": "it has the same graph as DeadLetterThreads",
+    "SqlWithin": "SQLite has only one writer, so model_tests/sql walks it on the database servers",
+}
+"""These models of modules with a machine are left out."""
+
+
+def excuse(module: str) -> str | None:
+    """Return why a module has no machine, or None if it has one or nobody has said why."""
+    if module.endswith("Broken"):
+        return "it has rejected designs, which the engine does not use"
+    return WITHOUT_MACHINE.get(module)
+
+
+def machine_of(model: str) -> type[Twin]:
+    """Return the machine of a model. Raise UserError if it has none."""
+    module, _ = graph.source_of(model)
+    if module not in MACHINES:
+        message = f"no machine follows {model}, whose module is {module}: {excuse(module)}"
+        raise UserError(message, ExitCode.USAGE)
+    if model in NOT_WALKED:
+        raise UserError(f"{model} is not walked, because {NOT_WALKED[model]}", ExitCode.USAGE)
+    machine: type[Twin] = resolve_name(MACHINES[module])
+    return machine

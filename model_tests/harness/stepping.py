@@ -1,0 +1,98 @@
+"""Runs straight-line code one system call at a time, so that anything may happen in between.
+
+The code runs on a thread of the scheduler, and gets a `SteppingFs` as its port. That port and the
+scheduler's locks tell the thread about each call before it is made, and the thread may stop there.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from harness.scheduler import Process, Scheduler, Shutdown, SystemCall
+from lychgate.core.fs import Fs
+
+FACTS = frozenset({"now", "elapsed", "random", "pid", "boot", "resolve"})
+"""These methods of the port change nothing and cannot fail, so no thread stops before them."""
+
+
+class SteppedCall:
+    """Runs a function in a process. It waits before `next_call` until `step` is called.
+
+    `next_call` is None once the function has returned `result` or raised `error`. The function
+    stops only before the calls that `stops_at` accepts.
+    """
+
+    def __init__(
+        self,
+        process: Process,
+        function: Callable[[], object],
+        stops_at: Callable[[SystemCall], bool] = lambda call: call.name != "acquire",
+    ) -> None:
+        self.next_call: SystemCall | None = None
+        self.result: object = None
+        self.error: BaseException | None = None
+        self._scheduler = process.scheduler
+        self._function = function
+        self._stops_at = stops_at
+        self._injected: BaseException | None = None
+        self._is_running = True
+        process.start(self._run, "call")
+        self._wait()
+
+    def step(self, error: BaseException | None = None) -> None:
+        """Make the next call, or raise `error` in its place, and run until the next stop."""
+        assert self.next_call is not None, "the function has ended"
+        self._injected, self._is_running = error, True
+        self._wait()
+
+    def _wait(self) -> None:
+        self._scheduler.wait(lambda: not self._is_running)
+        self._scheduler.raise_failure()
+        assert not self._is_running, f"the code waits for ever after {self.next_call}"
+
+    def _run(self) -> None:
+        self._scheduler.current.on_call = self._reach
+        try:
+            self.result = self._function()
+        except Shutdown:
+            raise
+        except BaseException as error:
+            self.error = error
+        self.next_call, self._is_running = None, False
+
+    def _reach(self, call: SystemCall) -> None:
+        if self._stops_at(call):
+            self.next_call, self._is_running = call, False
+            self._scheduler.wait(lambda: self._is_running)
+            if self._injected is not None:
+                raise self._injected
+
+
+class SteppingFs:
+    """This port tells the scheduler about each call of `fs` before it makes that call."""
+
+    def __init__(self, fs: Fs, scheduler: Scheduler) -> None:
+        self._fs = fs
+        self._scheduler = scheduler
+        self._paths: dict[int, str] = {}  # This is the path by which each descriptor was opened.
+
+    def __getattr__(self, name: str) -> Any:
+        method = getattr(self._fs, name)
+        if name in FACTS:
+            return method
+
+        def call(*arguments: Any) -> object:
+            self._scheduler.reach(SystemCall(name, self._path_of(name, arguments), arguments))
+            result = method(*arguments)
+            if name == "open":
+                self._paths[result] = arguments[0]
+            return result
+
+        setattr(self, name, call)
+        return call
+
+    def _path_of(self, name: str, arguments: tuple[Any, ...]) -> str:
+        if name == "sleep" or not arguments:
+            return ""
+        return self._paths[arguments[0]] if isinstance(arguments[0], int) else str(arguments[0])

@@ -1,0 +1,151 @@
+"""Runs a twin along every edge of a state graph, or along the edges that Hypothesis chooses.
+
+Running code cannot be copied, so the walk reaches a state by replaying a path to it. An edge from a
+state to itself counts like any other, because it is a call that must change nothing.
+"""
+
+from __future__ import annotations
+
+import traceback
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from random import Random
+from typing import NamedTuple, cast
+
+from hypothesis import HealthCheck, Phase, settings, stateful
+
+from harness.twin import Edge, Model, Twin, action_of, load
+
+DETOUR_MAX = 30
+"""A path takes at most this many known edges in a row, to get to one that was not yet taken."""
+
+STEPS_MAX = 100
+"""A path ends this many steps after its first new edge, because long runs get slow."""
+
+
+class Difference(AssertionError):
+    """The code has differed from the specification, or raised an error, in the last of `steps`."""
+
+    def __init__(self, error: Exception, steps: list[Edge]) -> None:
+        super().__init__("\n  ".join([f"{said(error)}\nThe steps were:", *map(repr, steps)]))
+        self.steps = steps
+
+
+class Share(NamedTuple):
+    """Says for each action how many of its edges a run has taken, and how many the model has."""
+
+    taken: Counter[str]
+    edges: Counter[str]
+
+
+def walk_every_edge(machine: type[Twin], name: str) -> Share:
+    """Take every edge of a model, or raise `Difference`. Each path draws other details."""
+    model, taken = load(machine, name), set[Edge]()
+    for seed, path in enumerate(paths(model)):
+        try:
+            follow(machine(model), path, Random(seed), checked=taken)
+        except Difference as difference:
+            # The shortest way to the same edge usually fails too, and is easier to read.
+            *earlier, last = difference.steps or path[:1]
+            way = model.way_to(earlier[-1].target) if earlier else []
+            follow(machine(model), [*way, last], Random(seed), checked=set())
+            raise
+    return _share(model, taken)
+
+
+def follow(twin: Twin, path: list[Edge], random: Random, checked: set[Edge]) -> None:
+    """Take the steps of a path, and check the invariants after each that is not yet `checked`."""
+    try:
+        twin.start_with(random=random, way=[])
+        twin.check()
+        for edge in path:
+            twin.take(edge)
+            if edge not in checked:
+                twin.check()
+                checked.add(edge)
+    except Exception as error:
+        raise Difference(error, twin.taken) from error
+    finally:
+        twin.teardown()
+
+
+def paths(model: Model) -> Iterator[list[Edge]]:
+    """Yield paths from the initial state that together contain every edge."""
+    # A path takes the edges that stay in a state before it leaves that state.
+    untried = [
+        sorted(reversed(out), key=lambda edge: edge.target == state)
+        for state, out in enumerate(model.edges)
+    ]
+    for first in model.states:
+        while untried[first]:
+            path, state = model.way_to(first), first
+            end = len(path) + STEPS_MAX
+            while len(path) < end and (detour := _detour(model, state, untried)) is not None:
+                state = detour[-1].target if detour else state
+                path += [*detour, untried[state].pop()]
+                state = path[-1].target
+            yield path
+
+
+def _detour(model: Model, state: int, untried: list[list[Edge]]) -> list[Edge] | None:
+    """Return a shortest way to a state that has untried edges, or None if there is none near."""
+    ways: dict[int, list[Edge]] = {state: []}
+    for near in (found := [state]):
+        if untried[near]:
+            return ways[near]
+        for edge in model.edges[near] if len(ways[near]) < DETOUR_MAX else ():
+            if edge.target not in ways:
+                ways[edge.target] = [*ways[near], edge]
+                found.append(edge.target)
+    return None
+
+
+def run_examples(
+    machine: type[Twin],
+    name: str,
+    examples: int,
+    runs: list[Twin] | None = None,
+    *,
+    shrinks: bool = True,
+    repeatable: bool = False,
+) -> Share:
+    """Let Hypothesis run a twin on a model, and raise the failure that it has shrunk.
+
+    The twin of each example is appended to `runs`.
+    """
+    model, twins = load(machine, name), [] if runs is None else runs
+
+    def new_twin() -> Twin:
+        twins.append(machine(model))
+        return twins[-1]
+
+    stateful.run_state_machine_as_test(
+        cast(type[Twin], new_twin),  # Hypothesis takes any function that makes a machine.
+        settings=settings(
+            max_examples=examples,
+            stateful_step_count=10,
+            deadline=None,
+            database=None,
+            print_blob=True,
+            phases=[Phase.generate, Phase.shrink] if shrinks else [Phase.generate],
+            derandomize=repeatable,
+            report_multiple_bugs=False,
+            suppress_health_check=[HealthCheck.too_slow, HealthCheck.filter_too_much],
+        ),
+    )
+    return _share(model, {edge for twin in twins for edge in twin.taken})
+
+
+def _share(model: Model, taken: Iterable[Edge]) -> Share:
+    def by_action(edges: Iterable[Edge]) -> Counter[str]:
+        return Counter(action_of(edge.rule) for edge in edges)
+
+    return Share(by_action(taken), by_action(edge for out in model.edges for edge in out))
+
+
+def said(error: Exception) -> str:
+    """Describe a failure. Unless it is an assertion with a message, also say where it arose."""
+    if isinstance(error, AssertionError) and str(error):
+        return str(error)
+    where = traceback.extract_tb(error.__traceback__)[-1]
+    return f"{error!r} in {where.name}, line {where.lineno} of {where.filename}: {where.line}"

@@ -1,1 +1,0 @@
-"""This package checks histories of the queue. `events` defines them, and `judge` judges them."""
