@@ -11,6 +11,10 @@
 EXTENDS Naturals, Sequences
 CONSTANTS Workers, Threads, Tasks
 
+\* A task that is in no worker's log is in one of these places.
+Places == {"new", "orphaned", "released"}
+ASSUME Workers \cap Places = {}
+
 \* THE PROGRAMS.  Delete a step and run TLC to see what breaks, as DeadLetterBroken.tla does.
 \* A compaction that drops nothing *heals* the file.  Open and Add skip it if the flag is clean.
 Compact == <<"Copy", "FsyncCopy", "SetFlag", "Rename", "FsyncDir">>
@@ -40,7 +44,7 @@ VARIABLES
   up,       \* the workers that have opened the store
   todo,     \* for each caller: the steps that it has left
   job,      \* for each caller: the tasks that it adds or drops
-  deleted   \* the tasks that somebody has removed on purpose; only NoLoss reads this
+  deleted   \* the tasks that somebody has removed on purpose; only the guarantees read this
 
 file  == <<live, disk, spoiled>>
 files == <<file, old, copy>>
@@ -53,6 +57,15 @@ NoJob         == [add |-> {}, drop |-> {}]
 NoCopy        == [file |-> Empty, synced |-> FALSE]
 AfterPowerCut == disk \cup old
 
+StepNames == {"Lock", "Unlock", "ReadFlag", "SetFlag", "ClearFlag", "Repair", "Write", "Fsync",
+              "Copy", "FsyncCopy", "Rename", "FsyncDir", "Release", "TakeOver"}
+TypeOK == /\ wal \in [Tasks -> Workers \cup Places] /\ deleted \subseteq Tasks
+          /\ live \in File /\ disk \subseteq File /\ disk # {} /\ old \subseteq File
+          /\ spoiled \in BOOLEAN /\ copy \in [file : File, synced : BOOLEAN]
+          /\ flock \subseteq Callers /\ dirty \in BOOLEAN /\ up \subseteq Workers
+          /\ todo \in [Callers -> Seq(StepNames)]
+          /\ job \in [Callers -> [add : SUBSET Tasks, drop : SUBSET Tasks]]
+
 Init == /\ wal = [t \in Tasks |-> "new"] /\ deleted = {}
         /\ live = Empty /\ disk = {Empty} /\ spoiled = FALSE /\ old = {} /\ copy = NoCopy
         /\ flock = {} /\ dirty = TRUE /\ up = {}
@@ -63,9 +76,9 @@ At(p, step)  == todo[p] # << >> /\ Head(todo[p]) = step
 Has(p, step) == \E k \in DOMAIN todo[p] : todo[p][k] = step
 Inside(p)    == Has(p, "Unlock") /\ ~Has(p, "Lock")
 IsBusy(w)    == \E p \in Callers : WorkerOf(p) = w /\ todo[p] # << >>
-RECURSIVE From(_, _)
-From(steps, names) == IF steps = << >> \/ Head(steps) \in names THEN steps
-                      ELSE From(Tail(steps), names)
+From(steps, names) ==  \* These are the steps from the first one on that has one of the names.
+  LET stops == {k \in DOMAIN steps : steps[k] \in names} \cup {Len(steps) + 1}
+  IN  SubSeq(steps, CHOOSE k \in stops : \A later \in stops : k <= later, Len(steps))
 Becomes(p, steps, j) == todo' = [todo EXCEPT ![p] = steps] /\ job' = [job EXCEPT ![p] = j]
 Then(p, steps)       == Becomes(p, steps, IF steps = << >> THEN NoJob ELSE job[p])
 Do(p, step)          == At(p, step) /\ Then(p, Tail(todo[p]))
@@ -208,12 +221,20 @@ NoLoss == \A t \in Tasks \ deleted : wal[t] = "released" => Durable(t)
 RemovalStays == \A p \in Callers : todo[p] = <<"Unlock">> =>
                   \A f \in AfterPowerCut : f.recs \cap job[p].drop = {}
 
-THEOREM Spec => [](OneAtATime /\ NoLoss /\ RemovalStays)
+THEOREM Spec => [](TypeOK /\ OneAtATime /\ NoLoss /\ RemovalStays)
 
+\* Those guarantees speak of one moment.  The next two extend them to all later ones.
+\* From its enqueue on, a task is in a log or is a durable record, until somebody removes it.
+IsKept(t) == wal[t] \in Workers \cup {"orphaned"} \/ Durable(t) \/ t \in deleted
+TasksAreKept == [][\A t \in Tasks : IsKept(t) => IsKept(t)']_vars
+\* Once a removal has returned, its record is gone, and only a new add of the task brings it back.
+IsGone(t)    == \A f \in AfterPowerCut \cup {live} : t \notin f.recs
+IsWritten(t) == \E p \in Callers : At(p, "Write") /\ t \in job[p].add
+RemovedStaysAway == [][\A t \in Tasks : IsGone(t) /\ ~IsWritten(t) => IsGone(t)']_vars
 \* While a worker lives, no other worker gets its tasks, because both would then run them.
 TasksStayPut == [][\A t \in Tasks : wal[t] \in up' => wal'[t] \in {wal[t], "released"}]_vars
 
-THEOREM Spec => TasksStayPut
+THEOREM Spec => TasksAreKept /\ RemovedStaysAway /\ TasksStayPut
 
 \* PROGRESS.  We assume that the faults end at some time, that callers keep running, that a dead
 \* worker starts again, and that a task whose handoff has failed is given up again.

@@ -2,8 +2,8 @@
 
 The specification divides each record into two *cells*, so that a torn write can leave one of them.
 Here, the second cell is the last eight bytes of the record. Records have these names:
-* `i1p` stores item 1 with its payload, in the state "pending".
-* `e1c` is an event that changes an item. This one claims item 1.
+* `i1pending` stores item 1 with its payload, in the state "pending".
+* `e1claimed` is an event that changes an item. This one claims item 1.
 * `m102` is the manifest of generation 1. It counts 0 cells, and the highest item number is 2.
 * `F` is the format marker.
 """
@@ -23,8 +23,10 @@ from lychgate.delivery.segments import LOCK, parse_segment_name, segment_name
 from lychgate.delivery.state import LiveItem
 
 BACK_BYTES = 8
-_STATES = {fmt.State.PENDING: "p", fmt.State.CLAIMED: "c"}
-_EVENTS = {fmt.Kind.RETRY: "p", fmt.Kind.CLAIM: "c", fmt.Kind.ACK: "-"}
+_STATES = {fmt.State.PENDING: "pending", fmt.State.CLAIMED: "claimed"}
+_EVENTS = {fmt.Kind.RETRY: "pending", fmt.Kind.CLAIM: "claimed", fmt.Kind.ACK: "absent"}
+REASONS = {"m": "malformed", "r": "refused"}
+"""A segment has room for one letter of a reason, so the queue gets only the first."""
 
 
 class UnlimitedQueue(DeliveryQueue):
@@ -124,10 +126,10 @@ def _halves(name: str, data: bytes) -> list[tuple[str, bytes]]:
 
 def _record_name(record: fmt.Record) -> str:
     if record.kind is not fmt.Kind.ITEM:
-        return f"e{record.sequence}{_EVENTS.get(record.kind) or record.body.decode()}"
+        return f"e{record.sequence}{_EVENTS.get(record.kind) or REASONS[record.body.decode()]}"
     item = fmt.parse_item(record.body)
     assert item and item.payload == b"%d" % record.sequence, f"the queue writes {item}"
-    return f"i{record.sequence}{_STATES.get(item.state) or item.reason.decode()}"
+    return f"i{record.sequence}{_STATES.get(item.state) or REASONS[item.reason.decode()]}"
 
 
 def _meta_name(data: bytes, files: Mapping[str, bytes]) -> str:

@@ -1,4 +1,4 @@
-"""Check the delivery queue's files against spec/delivery/Delivery.tla, one step at a time.
+"""Check the delivery queue's files against spec/file-system/Delivery.tla, one step at a time.
 
 Each rule lets `DeliveryQueue` make one system call. The call, its file and its bytes must be those
 of the specification. After a power cut, the specification says which cells survive, and the test
@@ -16,8 +16,8 @@ from typing import Any
 import pytest
 from hypothesis.stateful import invariant
 
-from derived.delivery_system import System, UnlimitedQueue, file_name
-from derived.test_delivery_space import LETTERS, claim_item
+from derived.delivery_system import REASONS, System, UnlimitedQueue, file_name
+from derived.test_delivery_space import STATES, claim_item
 from harness.host import STORE
 from harness.twin import State, Twin, action
 from harness.walk import run_examples, walk_every_edge
@@ -94,7 +94,7 @@ class Delivery(Twin):
         me = self.state["me"]
         if self.before["pc"] != "idle":
             return self._step("open", file_name(f"g{me['new']}s{me['n']}"), out)
-        self._begin_change(*(me["ev"] if out == "ok" else (me["high"] + 1, "p")))
+        self._begin_change(*(me["ev"] if out == "ok" else (me["high"] + 1, "pending")))
         self._step("open", file_name(f"g{me['gen']}s{self.before['me']['segs'] + 1}"), out)
 
     @action
@@ -211,8 +211,10 @@ class Delivery(Twin):
         if self.state["pc"] != "idle":
             return
         me, stats = self.state["me"], self.queue.stats()
-        items = {it.sequence: it.reason or LETTERS[it.state] for it in self.queue.items()}
-        wanted = {number: st for number, st in enumerate(me["st"], 1) if st != "-"}
+        items = {
+            it.sequence: REASONS.get(it.reason or "", STATES[it.state]) for it in self.queue.items()
+        }
+        wanted = {number: st for number, st in enumerate(me["st"], 1) if st != "absent"}
         assert items == wanted, f"the items are {items}"
         assert all(self.queue.read(n).payload == b"%d" % n for n in items), "a payload differs"
         assert stats["sequence_high"] == me["high"], "the highest number differs"
@@ -229,14 +231,14 @@ class Delivery(Twin):
         def change() -> None:
             if item > self.queue.stats()["sequence_high"]:
                 assert self.queue.enqueue(b"%d" % item) == Enqueued(Result.OK, item)
-            elif to == "c":
+            elif to == "claimed":
                 assert claim_item(self.queue, item).result is Result.OK
-            elif to == "p":
+            elif to == "pending":
                 assert self.queue.retry(item, 0) is Result.OK
-            elif to == "-":
+            elif to == "absent":
                 assert self.queue.ack(item) is Result.OK
             else:
-                assert self.queue.quarantine(item, to) is Result.OK
+                assert self.queue.quarantine(item, to[0]) is Result.OK
 
         self._begin(change)
 

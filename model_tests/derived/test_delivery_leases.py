@@ -25,7 +25,7 @@ from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.machine import Machine
 
 OFFSET_MS = 1_234_567_890_123
-HELD = {"p": "delayed", "c": "leased"}
+HELD = {"pending": "delayed", "claimed": "leased"}
 
 
 class DeliveryLeases(Twin):
@@ -123,14 +123,18 @@ class DeliveryLeases(Twin):
             return
         assert self.queue.stats()["sequence_high"] + 1 == self.state["next"], "next differs"
         views = {view.sequence: view for view in self.queue.items()}
-        live = [n for n, it in enumerate(self.state["item"], 1) if it["st"] not in ("-", "a")]
+        live = [
+            n for n, it in enumerate(self.state["item"], 1) if it["st"] not in ("absent", "acked")
+        ]
         assert list(views) == live, f"the queue has the items {list(views)}"
         for number, view in views.items():
             item = self._item(number)
             until = OFFSET_MS + item["until"] if item["attempt"] else 0
             wanted = item["attempt"], until, item["reason"]
             assert (view.attempts, view.until_ms, view.reason) == wanted, f"an item is {view}"
-            states = ("quarantined",) if item["st"] == "q" else ("available", HELD[item["st"]])
+            states = (
+                ("quarantined",) if item["st"] == "quarantined" else ("available", HELD[item["st"]])
+            )
             assert view.state in states, f"an item is {view}"
             assert self.queue.read(number).payload == b"%d" % number, "a payload differs"
 
@@ -158,7 +162,7 @@ class DeliveryLeases(Twin):
         for number, receipt, is_shown in sorted(calls - allowed):
             item, shown = self._item(number), receipt if is_shown else None
             wanted = Result.NOT_CLAIMED if shown in (None, item["attempt"]) else Result.CLAIM_LOST
-            wanted = Result.ALREADY_DONE if item["st"] in ("a", "q") else wanted
+            wanted = Result.ALREADY_DONE if item["st"] in ("acked", "quarantined") else wanted
             assert self.queue.retry(number, 0, shown) is wanted, f"retry is not {wanted.name}"
             assert self.queue.ack(number, shown) is wanted, f"ack is not {wanted.name}"
             assert self.queue.quarantine(number, "late", shown) is wanted, "a reason is replaced"
@@ -167,4 +171,4 @@ class DeliveryLeases(Twin):
 @pytest.mark.slow
 def test_random_behaviours() -> None:
     """This test takes a sample of the edges. `./dev walk` takes all of them."""
-    print(run_examples(DeliveryLeases, "DeliveryShort", examples=100))
+    print(run_examples(DeliveryLeases, "DeliverySpecShort", examples=100))

@@ -15,7 +15,7 @@ from lychgate.delivery.errors import Result
 from lychgate.delivery.queue import DeliveryQueue
 from lychgate.delivery.results import Claimed
 
-LETTERS = {"available": "p", "leased": "c", "quarantined": "q"}
+STATES = {"available": "pending", "leased": "claimed", "quarantined": "quarantined"}
 
 
 def claim_item(queue: DeliveryQueue, number: int) -> Claimed:
@@ -67,7 +67,7 @@ class DeliverySpace(Twin):
     @invariant()
     def items_match(self) -> None:
         views = self.queue.items()
-        items = [(it.payload_bytes, LETTERS[it.state], len(it.reason)) for it in views]
+        items = [(it.payload_bytes, STATES[it.state], len(it.reason)) for it in views]
         wanted = [(it["size"], it["st"], it["reason"]) for it in self.state["items"]]
         assert items == wanted, f"the items are {items}"
 

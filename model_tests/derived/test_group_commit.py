@@ -1,4 +1,4 @@
-"""Check that real threads take every step of spec/dead-letters/GroupCommit.tla (D14, D41).
+"""Check that real threads take every step of spec/wal/GroupCommit.tla (D14, D41).
 
 Each caller submits its own name to the real `GroupCommit`. The store is a list, and the calling
 thread stops before each write and each fsync. The other machines run this class inside `Disk`.

@@ -28,6 +28,8 @@ from lychgate.sql.schema import apply
 from lychgate_tools.tlc.values import mapping
 from sql.database import connect_as_application, pass_time
 
+Thread = tuple[str, int]
+NO_SLOT = ("nobody", 0)
 TICK_S = 10_000.0
 OUTCOMES: Mapping[str, Outcome] = {
     "Done": Done(),
@@ -82,7 +84,8 @@ class SqlStore(Twin):
         self.pool = backend._pool
         self.store = backend.as_store(SystemClock())
         self.keyed: Any = self.model.constant("Keyed")
-        self.claims: dict[int, Claim | None] = {}
+        self.task_count = len(self.model.constant("Tasks"))
+        self.claims: dict[Thread, Claim | None] = {}
         self.late: list[Callable[[], object]] = []
         self.application: Any = None
 
@@ -107,12 +110,12 @@ class SqlStore(Twin):
             call()
         return None
 
-    def claim_of(self, slot: int) -> Claim:
+    def claim_of(self, slot: Thread) -> Claim:
         claim = self.claims[slot]
         assert claim is not None
         return claim
 
-    def receive(self, slot: int, claim: Claim | None) -> None:
+    def receive(self, slot: Thread, claim: Claim | None) -> None:
         """Check that the thread got the claim that the specification predicts, and remember it."""
         told = mapping(mapping(self.state["held"])[slot])
         got = (0, 0) if claim is None else (int(claim.task_id), claim.token)
@@ -122,35 +125,35 @@ class SqlStore(Twin):
             assert (claim.value, claim.was_interrupted) == (row["value"], row["interrupted"])
         self.claims[slot] = claim
 
-    def check_fence(self, slot: int, was_held: bool) -> None:
+    def check_fence(self, slot: Thread, was_held: bool) -> None:
         """Check that the call took effect exactly if its claim was still the current one."""
         claim = self.claim_of(slot)
-        row = rows_of(self.before).get(int(claim.task_id), {"slot": 0, "token": 0})
+        row = rows_of(self.before).get(int(claim.task_id), {"slot": NO_SLOT, "token": 0})
         assert was_held == ((row["slot"], row["token"]) == (slot, claim.token)), (
             "the fence is wrong"
         )
 
     @action
-    def claim(self, slot: int, answer: str) -> None:
-        claim = self.call(answer, partial(self.store.claim, Slot(str(slot // 10), slot % 10)))
+    def claim(self, slot: Thread, answer: str) -> None:
+        claim = self.call(answer, partial(self.store.claim, Slot(*slot)))
         if answer == "answered":
             self.receive(slot, claim)
 
     @action
-    def update(self, slot: int, answer: str) -> None:
+    def update(self, slot: Thread, answer: str) -> None:
         was_held = self.call(answer, partial(self.store.update, self.claim_of(slot), "update"))
         if answer == "answered":
             self.check_fence(slot, was_held)
 
     @action
-    def finish(self, slot: int, outcome: str, answer: str) -> None:
+    def finish(self, slot: Thread, outcome: str, answer: str) -> None:
         finish = partial(self.store.finish, self.claim_of(slot), OUTCOMES[outcome])
         was_held = self.call(answer, finish)
         if answer == "answered":
             self.check_fence(slot, was_held)
 
     @action
-    def finish_and_claim(self, slot: int, outcome: str, answer: str) -> None:
+    def finish_and_claim(self, slot: Thread, outcome: str, answer: str) -> None:
         finish = partial(self.store.finish_and_claim, self.claim_of(slot), OUTCOMES[outcome])
         result = self.call(answer, finish)
         if answer == "answered":
@@ -162,12 +165,12 @@ class SqlStore(Twin):
         self.late.pop()()
 
     @action
-    def heartbeat(self, worker: int) -> None:
-        self.store.heartbeat(str(worker))
+    def heartbeat(self, worker: str) -> None:
+        self.store.heartbeat(worker)
 
     @action
-    def leave(self, worker: int) -> None:
-        self.store.leave(str(worker))
+    def leave(self, worker: str) -> None:
+        self.store.leave(worker)
 
     def add(self, task: int, put: Callable[[NewTask], Any]) -> None:
         key = "key" if task in self.keyed else None
@@ -192,18 +195,18 @@ class SqlStore(Twin):
 
     @action
     def retry_dead(self, task: int) -> None:
-        self.store.retry_dead([(str(task), NewTask(str(task + 10), "put"))])
+        self.store.retry_dead([(str(task), NewTask(str(task + self.task_count), "put"))])
 
     @action
     def tick(self) -> None:
         self.pool.transact("test", partial(pass_time, seconds=TICK_S))
 
     @action
-    def freeze(self, worker: int) -> None:
+    def freeze(self, worker: str) -> None:
         """Do nothing, because the specification lets a frozen worker make no calls."""
 
     @action
-    def wake(self, worker: int) -> None:
+    def wake(self, worker: str) -> None:
         """Do nothing, because the specification decides when the worker makes calls again."""
 
     @action
@@ -223,7 +226,7 @@ class SqlStore(Twin):
         columns = "id, owner_id, slot, token, interruptions, task_key, serialized_task"
         select = f"SELECT {columns} FROM lychgate_tasks ORDER BY due_at, id"
         found = [
-            (int(task), int(owner or 0) * 10 + (slot or 0), token, count > 0, bool(key), data)
+            (int(task), (owner, slot) if owner else NO_SLOT, token, count > 0, bool(key), data)
             for task, owner, slot, token, count, key, data in self.read(select)
         ]
         tables: Any = mapping(self.state["db"])

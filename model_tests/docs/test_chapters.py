@@ -15,7 +15,6 @@ from dev.chapters import evidence, excerpts, markdown, traces
 from dev.chapters.chapter import CORE, ROOT, Chapter, Switch, chapters, switches
 from lychgate_conformance import Options, Verdict, load_target, run
 from lychgate_conformance.mutants.edits import Edit
-from lychgate_tools.check import manifest
 from lychgate_tools.check.spec_dir import own_spec
 from lychgate_tools.page.from_dead_letter import MODULE_PATH
 from lychgate_tools.page.trace import Difference
@@ -98,8 +97,9 @@ def test_a_patch_that_no_longer_fits_names_its_switch() -> None:
 @pytest.mark.parametrize("chapter", chapters(), ids=lambda it: it.name)
 def test_the_sentences_use_only_names_that_exist(chapter: Chapter) -> None:
     """People write the sentences, so a rename in the core or in the model does not reach them."""
-    paths = [*(ROOT / CORE).glob("*.py"), *ROOT.glob("spec/DeadLetter*.tla")]
-    source = " ".join(it.read_text("utf-8") for it in (*paths, ROOT / "spec/manifest.toml"))
+    paths = [*(ROOT / CORE).glob("*.py"), *ROOT.glob("spec/**/DeadLetter*.tla")]
+    source = " ".join(it.read_text("utf-8") for it in paths)
+    source += " ".join(own_spec().configs())
     sentences = [chapter.before, chapter.after, chapter.exercise.task, chapter.exercise.solution]
     sentences += [step.sentence for step in chapter.steps]
     names = re.findall(r'`"?(\w+)"?`', " ".join(sentences))
@@ -113,7 +113,7 @@ def test_every_step_shows_its_action(chapter: Chapter) -> None:
 
 
 def test_every_step_of_the_programs_is_shown_with_its_code_and_a_switch() -> None:
-    programs = excerpts.source(MODULE_PATH).partition("Program ==")[0]
+    programs = excerpts.source(MODULE_PATH).partition("Program ==")[0].partition("PROGRAMS")[2]
     shown = [step for chapter in chapters() for step in chapter.steps]
     names = set(re.findall(r'"(\w+)"', programs))
     assert names <= {step.name for step in shown}
@@ -133,15 +133,14 @@ def test_the_overview_names_real_actions_and_functions() -> None:
 
 @EVERY_SWITCH
 def test_a_counterexample_shows_where_it_differs(switch: Switch) -> None:
-    """It also has the verdict and the length that `lychgate check` expects of its model."""
-    [model] = manifest.load(own_spec()).chosen([switch.model], "")
+    """It also has the verdict that `lychgate check` expects of its model."""
+    model = own_spec().model(switch.model)
     found = traces.consequences(switch)
     assert found.gap
     if found.counterexample is None:
-        assert model.expect == "ok" and f"{model.distinct:,} states" in found.tlc
+        assert model.expect == "ok"
         return
     steps = found.counterexample.steps
-    assert sum(not step.is_missing for step in steps) == model.trace_length
     assert f"`{model.expect.removeprefix('violates ')}` is violated" in steps[-1].violation
     assert any(step.is_shown and step.difference is not Difference.SAME for step in steps)
     if model.expect in ("violates NoLoss", "violates RemovalStays"):
@@ -171,8 +170,8 @@ def test_the_conformance_case_fails_with_the_quoted_words(name: str) -> None:
 @pytest.mark.parametrize("chapter", chapters(), ids=lambda it: it.name)
 def test_the_exercise_has_the_result_of_its_solution(chapter: Chapter, tmp_path: Path) -> None:
     exercise = chapter.exercise
-    shutil.copytree(ROOT / "spec", tmp_path / "spec", symlinks=True)
+    shutil.copytree(ROOT / "spec", tmp_path / "spec")
     (tmp_path / "spec" / exercise.module).write_text(exercise.solved(), encoding="utf-8")
     command = [sys.executable, "-m", "lychgate_tools.cli", "check", "--trace", exercise.model]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
-    assert done.stdout.startswith(f"{exercise.model}: {exercise.verdict}"), done.stderr
+    assert re.search(rf"(?m)^{exercise.model} .* {exercise.verdict} ", done.stdout), done.stderr

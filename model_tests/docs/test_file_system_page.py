@@ -1,4 +1,4 @@
-"""Plain TLC gives the results that docs/file-system-spec.md describes for its example."""
+"""Plain TLC gives the results that the README of spec/file-system describes."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 from lychgate_tools.tlc import java, toolchain
 
 ROOT = Path(__file__).resolve().parents[2]
-PAGE = (ROOT / "docs" / "file-system-spec.md").read_text("utf-8")
+PAGE = (ROOT / "spec" / "file-system" / "README.md").read_text("utf-8")
 (EXAMPLE,) = re.findall(r"(?s)```tla\n(.*?)```", PAGE)
 (CONFIGURATION,) = re.findall(r"`(INIT .*?)`", PAGE)
 

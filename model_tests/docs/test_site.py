@@ -40,7 +40,7 @@ def test_every_page_is_there_and_in_the_navigation(site: Path) -> None:
 
 def test_what_the_links_show_is_in_the_site(site: Path) -> None:
     """The site includes each source file to which a page links, with an anchor for each line."""
-    shown = (site / "source" / "spec/dead-letters/Lock.tla.html").read_text(encoding="utf-8")
+    shown = (site / "source" / "spec/file-system/Lock.tla.html").read_text(encoding="utf-8")
     assert '<span id="L1">-------' in shown and 'href="../../../site.css"' in shown
 
 

@@ -6,46 +6,32 @@ Plain TLC runs every model in its folder, and each checked property is a theorem
 from __future__ import annotations
 
 import re
+import shlex
 import shutil
+import subprocess
 from pathlib import Path
 
 import pytest
 
-from lychgate_tools.check import manifest
 from lychgate_tools.check.spec_dir import Spec
 from lychgate_tools.check.spec_text import Source, without_comments
 from lychgate_tools.tlc import cfg, java, toolchain
 
-SPEC = Spec(Path(__file__).resolve().parents[2] / "spec")
-MODELS = manifest.load(SPEC).models
-FOLDERS = [path.parent for path in SPEC.manifests()]
+ROOT = Path(__file__).resolve().parents[2]
+SPEC = Spec(ROOT / "spec")
+MODELS = SPEC.models()
+FOLDERS = sorted({model.path.parent for model in MODELS})
 STANDARD = {"Naturals", "Integers", "Sequences", "FiniteSets", "TLC"}
-QUICK_STATES_MAX = 60_000
 by_folder = pytest.mark.parametrize("folder", FOLDERS, ids=lambda folder: folder.name)
 
 
-def _models_in(folder: Path) -> list[manifest.TlcModel]:
-    return [model for model in MODELS if (SPEC.root / model.config).parent == folder]
-
-
-def test_each_root_module_has_a_configuration_of_its_name() -> None:
-    """By default, plain TLC and the editor run `Name.tla` with `Name.cfg` and no other options."""
-    named = [model for model in MODELS if Path(model.config).stem == model.module]
-    assert {model.module for model in named} == {model.module for model in MODELS}
-    assert all(model.time_class == "quick" and model.deadlock for model in named)
-
-
-def test_each_configuration_lies_next_to_its_module() -> None:
-    """The editor offers only the configurations in the module's own folder."""
-    paths = SPEC.paths()
-    assert not [
-        it.name for it in MODELS if (SPEC.root / it.config).parent != paths[it.module].parent
-    ]
-
-
-def test_a_shared_module_is_one_file_with_links_to_it() -> None:
-    files = [path for path in SPEC.root.rglob("*.tla") if not path.is_symlink()]
-    assert sorted(files) == sorted(SPEC.paths().values())
+def test_there_is_no_link_and_each_copy_equals_its_original() -> None:
+    """Git writes a link as a text file where links are not allowed, as on Windows."""
+    assert not [path for path in SPEC.root.rglob("*") if path.is_symlink()]
+    originals = SPEC.paths()
+    for path in SPEC.root.rglob("*.tla"):
+        original = originals[path.stem]
+        assert path.read_bytes() == original.read_bytes(), f"run: cp {original} {path}"
 
 
 @by_folder
@@ -58,19 +44,22 @@ def test_a_folder_has_every_module_that_its_modules_use(folder: Path) -> None:
 
 
 @by_folder
-def test_a_folder_has_a_main_model_and_a_readme_that_names_its_modules(folder: Path) -> None:
-    assert any(model.main and model.positive for model in _models_in(folder))
+def test_a_readme_links_to_its_modules_and_uses_names_that_exist(folder: Path) -> None:
     readme = (folder / "README.md").read_text("utf-8")
     own = [path.name for path in SPEC.paths().values() if path.parent == folder]
     assert not [name for name in own if f"({name})" not in readme]
+    known = {*SPEC.configs(), *re.findall(r"\w+", " ".join(SPEC.modules().values()))}
+    assert set(re.findall(r"`([A-Z][a-z]+[A-Z]\w*)`", readme)) <= known
 
 
 @pytest.mark.slow
 @by_folder
-def test_plain_tlc_runs_in_a_folder(folder: Path, tmp_path: Path) -> None:
-    """SANY reads every module through the links, and TLC checks the smallest model."""
-    copy = shutil.copytree(SPEC.root, tmp_path / "spec", symlinks=True)
-    place, tools = copy / folder.relative_to(SPEC.root), toolchain.find()
+def test_plain_tlc_does_what_a_readme_says(folder: Path, tmp_path: Path) -> None:
+    """The folder needs no other one, and git ignores what TLC leaves in it."""
+    place, tools = tmp_path / folder.relative_to(ROOT), toolchain.find()
+    shutil.copytree(folder, place, ignore=shutil.ignore_patterns(*(it.name for it in FOLDERS)))
+    shutil.copy(ROOT / ".gitignore", tmp_path)
+    subprocess.run("git init -q && git add -A", cwd=tmp_path, shell=True, check=True)
 
     def said(*words: str) -> str:
         options = [str(tools.java), "-XX:TieredStopAtLevel=1", "-XX:+UseParallelGC"]
@@ -81,32 +70,14 @@ def test_plain_tlc_runs_in_a_folder(folder: Path, tmp_path: Path) -> None:
     parsed = said("tla2sany.SANY", *modules)
     assert all(f"Semantic processing of module {Path(it).stem}\n" in parsed for it in modules)
     assert "error" not in parsed.lower(), parsed
-    holding = [model for model in _models_in(folder) if model.positive]
-    model = min(holding, key=lambda model: model.distinct or 0)
-    checked = said("tlc2.TLC", "-config", Path(model.config).name, f"{model.module}.tla")
-    assert "No error has been found" in checked, checked
-    assert f" {model.distinct} distinct states found" in checked
-
-
-def test_every_small_model_is_quick() -> None:
-    """CI runs only the quick models, so it would needlessly skip a small model of another class."""
-    for model in MODELS:
-        is_small = (model.distinct or 0) <= QUICK_STATES_MAX
-        assert model.time_class == ("quick" if is_small else "full"), model.name
-
-
-def test_each_configuration_belongs_to_one_model() -> None:
-    """A configuration that the manifest forgot would never be checked."""
-    found = {str(path.relative_to(SPEC.root)) for path in SPEC.root.rglob("*.cfg")}
-    named = [model.config for model in MODELS]
-    assert sorted(named) == sorted(found)
-
-
-def test_each_model_has_run_to_its_end() -> None:
-    """CI does not run the large models, so their recorded numbers are the evidence that
-    they ran.
-    """
-    assert not [model.name for model in MODELS if not (model.distinct or model.trace_length)]
+    readme = (folder / "README.md").read_text("utf-8")
+    commands = re.findall(r"(?m)^    java -jar tla2tools.jar (.+?) +# (.+)", readme)
+    assert commands
+    for number, (arguments, result) in enumerate(commands):
+        assert result in said("tlc2.TLC", "-metadir", f"states/{number}", *shlex.split(arguments))
+    status = ["git", "status", "--porcelain", "--untracked-files=all"]
+    left = subprocess.run(status, cwd=tmp_path, check=True, capture_output=True, text=True).stdout
+    assert [line for line in left.splitlines() if not line.startswith("A ")] == []
 
 
 def test_each_checked_property_is_a_theorem() -> None:
@@ -120,8 +91,8 @@ def test_each_checked_property_is_a_theorem() -> None:
     missing = {
         f"{source.defining(model.module, claim)}: {claim}"
         for model in MODELS
-        if model.positive
-        for claim in cfg.parse(SPEC.config(model.config)).checked
+        if model.holds
+        for claim in cfg.parse(model.config).checked
         if not any(claim in theorems[module] for module in source.extended(model.module))
     }
     assert not missing, "add these to a THEOREM line of their module"

@@ -47,7 +47,6 @@ def _readers_of_history(root: str, steps: str) -> set[str]:
         ("Delivery", "Next", {"Foreign", "DeleteSegment"}),
         ("DeliverySpec", "Next", set()),
         ("Handover", "Next", set()),
-        ("Journal", "JNext", set()),
         ("Queue", "Next", set()),
         ("Sql", "Next", {"MayPut", "RetryDead", "Done"}),
         ("Wal", "Next", {"Add"}),

@@ -147,7 +147,7 @@ def test_cited_requirements_exist() -> None:
         files = [*_sources(*ROOTS, "model_tests"), *(ROOT / "spec").rglob("*.tla")]
         for path in [
             *files,
-            *(ROOT / "spec").rglob("manifest.toml"),
+            *(ROOT / "spec").rglob("*.cfg"),
             *(ROOT / "docs").rglob("*.md"),
         ]:
             if not path.exists() or path == Path(__file__).resolve():

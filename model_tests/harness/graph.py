@@ -23,7 +23,6 @@ from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
 
-from lychgate_tools.check import manifest
 from lychgate_tools.check.spec_dir import in_words, own_spec
 from lychgate_tools.tlc import cfg, toolchain
 from lychgate_tools.tlc.runner import Runner, TlcTask
@@ -65,15 +64,15 @@ class Graph:
 
 def small_models() -> dict[str, str]:
     """Return the root module of each small model that holds."""
-    models = manifest.load(own_spec()).models
-    return {it.name: it.module for it in models if it.positive and it.time_class == "quick"}
+    models = own_spec().models()
+    return {it.name: it.module for it in models if it.holds and not it.is_large}
 
 
 @cache
 def source_of(name: str) -> tuple[str, str]:
     """Return the root module of a model, and the text of its configuration. Raise UserError."""
-    [model] = manifest.load(own_spec()).chosen([name], "")
-    return model.module, own_spec().config(model.config)
+    model = own_spec().model(name)
+    return model.module, model.config
 
 
 def load(root: str, config: str, signatures: Signatures | None = None) -> Graph:

@@ -55,17 +55,13 @@ PROPERTIES = ["Always", "Ends", "Frozen", "LeadsTo", "Stable", "Steps"]
 ALL = f"INVARIANTS {' '.join(INVARIANTS)} PROPERTIES {' '.join(PROPERTIES)}"
 
 
-def _write(root: Path, largest: int, checked: str) -> list[str]:
+def _write(root: Path, largest: int, checked: str, comment: str = "") -> list[str]:
     """Write a model that counts up to `largest`, and return the command that checks it."""
     callers = ", ".join(str(caller + 1) for caller in range(largest))
     (root / "Counter.tla").write_text(MODULE)
     (root / "Counter.cfg").write_text(
+        f"\\* This model holds. {comment}\n"
         f"SPECIFICATION Spec CONSTANTS Max = {largest} Callers = {{{callers}}} {checked}"
-    )
-    (root / "manifest.toml").write_text(
-        '[[model]]\nname = "Counter"\nmodule = "Counter"\nconfig = "Counter.cfg"\nexpect = "ok"\n'
-        f'class = "quick"\ndistinct = {largest + 1}\ndepth = {largest + 1}\n'
-        f"liveness = {str('LeadsTo' in checked).lower()}\n"
     )
     return ["check", "--spec", str(root)]
 
@@ -86,11 +82,21 @@ def test_each_form_of_property_is_vacuous_in_a_model_that_is_too_small(
     assert flagged == sorted(INVARIANTS + PROPERTIES)
 
 
-def test_recording_a_model_reports_a_vacuous_property(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+@pytest.mark.parametrize(
+    ("largest", "checked", "problem"),
+    [
+        (1, "Implies Plain", ""),
+        (1, "Implies", "none of its properties can fail"),
+        (2, "Implies Plain", "it reaches the condition of Implies, although"),
+    ],
+)
+def test_a_model_may_say_that_it_is_too_small_for_a_property(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], largest: int, checked: str, problem: str
 ) -> None:
-    assert main([*_write(tmp_path, 1, "INVARIANT Implies"), "--record"]) == ExitCode.SHORT
-    assert "Counter: Implies cannot fail here" in capsys.readouterr().out
+    comment = "It never reaches the condition of Implies."
+    code = main([*_write(tmp_path, largest, f"INVARIANTS {checked}", comment), "Counter"])
+    assert code == (ExitCode.SHORT if problem else ExitCode.OK)
+    assert (problem or "could not fail in this run: Implies.") in capsys.readouterr().out
 
 
 def test_a_larger_model_reaches_every_condition(
@@ -109,7 +115,7 @@ def test_a_clause_that_no_model_reaches_is_named_by_its_line(
     line = MODULE[: MODULE.index("n = 9 =>")].count("\n") + 1
     assert main(_write(tmp_path, 2, "INVARIANT Partly")) == ExitCode.SHORT
     out = capsys.readouterr().out
-    assert re.findall(r"(\S+): no quick model reaches .* Partly", out) == [f"Counter:{line}"]
+    assert re.findall(r"(\S+): no small model reaches .* Partly", out) == [f"Counter:{line}"]
     assert "cannot fail" not in out
 
 

@@ -7,15 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from lychgate_tools.check import manifest
 from lychgate_tools.check.spec_dir import Spec, locate, own_spec
 from lychgate_tools.ui import UserError
 
 
 @pytest.fixture
-def copy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """Return a copy of our specification in which the symbolic links have become files."""
-    monkeypatch.delenv("LYCHGATE_SPEC", raising=False)
+def copy(tmp_path: Path) -> Path:
+    """Return a copy of our specification."""
     return Path(shutil.copytree(own_spec().root, tmp_path / "project" / "spec"))
 
 
@@ -42,24 +40,28 @@ def test_the_files_of_other_programs_are_not_a_specification(
 ) -> None:
     (tmp_path / "spec").mkdir()
     (tmp_path / "spec" / "user_spec.rb").touch()
-    (tmp_path / "manifest.toml").touch()
+    (tmp_path / "setup.cfg").write_text("[metadata]\n")
     monkeypatch.chdir(tmp_path)
     assert locate() == own_spec()
 
 
-def test_modules_without_a_manifest_are_not_passed_over(
-    copy: Path, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("name", ["Wal.tla", "Wal.cfg"])
+def test_a_single_file_is_not_passed_over(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
-    for path in Spec(copy).manifests():
-        path.unlink()
-    monkeypatch.chdir(copy.parent)
-    with pytest.raises(UserError, match="has modules but no manifest.toml"):
-        locate()
+    shutil.copy(own_spec().root / "wal" / name, tmp_path)
+    monkeypatch.chdir(tmp_path)
+    with pytest.raises(UserError, match="has no model named|belongs to no module"):
+        locate().model("Wal")
 
 
-def test_a_copy_is_the_same_until_its_shared_modules_differ(copy: Path) -> None:
-    assert Spec(copy).modules() == own_spec().modules()
-    assert manifest.load(Spec(copy)) == manifest.load(own_spec())
-    (copy / "wal" / "FileSystem.tla").write_text("edited")
-    with pytest.raises(UserError, match="wal/FileSystem.tla differ"):
-        Spec(copy).modules()
+def test_the_first_comment_describes_the_model(tmp_path: Path) -> None:
+    for module in ("Log", "LogBroken"):
+        (tmp_path / f"{module}.tla").touch()
+    (tmp_path / "LogBrokenLate.cfg").write_text(
+        "\\* This large model holds. It is late.\n\\* It never reaches the condition of A,\n"
+        "\\* B or C.\nINVARIANTS A B C D\n\\* This model violates D.\n"
+    )
+    [model] = Spec(tmp_path).models()
+    assert (model.module, model.expect, model.is_large) == ("LogBroken", "ok", True)
+    assert (model.about, model.unreached) == ("It is late.", frozenset("ABC"))

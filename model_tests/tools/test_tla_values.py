@@ -6,15 +6,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from lychgate_tools.check.trace_text import differences
 from lychgate_tools.tlc.values import (
     Fn,
     ModelValue,
     ValueSyntaxError,
+    differences,
     parse,
     parse_state,
     render,
-    to_json,
 )
 
 
@@ -81,7 +80,6 @@ _VALUES = st.recursive(
 @given(_VALUES)
 def test_render_and_parse_are_inverse(value: object) -> None:
     assert parse(render(value)) == value
-    assert to_json(value) == to_json(parse(render(value)))
 
 
 def test_differences_name_the_smallest_part() -> None:

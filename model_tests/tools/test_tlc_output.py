@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from lychgate_tools.tlc import cfg
 from lychgate_tools.tlc.output import Output, TlcVerdict, judge
 
 
@@ -28,14 +29,12 @@ STUTTER = said(2218, "3: Stuttering", 4)
 BACK = said(2122, "2: Back to state: <B line 6, col 6 to line 6, col 35 of module Loop>\n", 4)
 
 
-def verdict(
-    text: str, code: int = 0, liveness: bool | None = False, stderr: str = "", temporal: str = ""
-) -> TlcVerdict:
+def verdict(text: str, code: int = 0, stderr: str = "", temporal: str = "") -> TlcVerdict:
     output = Output()
     for line in text.splitlines(keepends=True):
         output.feed(line)
     output.finish()
-    return judge(output, code, stderr, liveness, temporal)
+    return judge(output, code, stderr, cfg.parse(f"PROPERTY {temporal}"))
 
 
 def test_a_pass_and_its_numbers() -> None:
@@ -45,22 +44,20 @@ def test_a_pass_and_its_numbers() -> None:
 
 
 @pytest.mark.parametrize(
-    ("why", "text", "liveness"),
+    ("why", "text"),
     [
-        ("nothing at all", "", False),
-        ("a time budget: completed, states left", COMPLETED + LEFT, False),
-        ("no statistics", COMPLETED, False),
-        ("rc 0 without the completion message", STATS + DEPTH, False),
-        ("an error in a liveness property", said(2102, "Attempted", 1) + COMPLETED + STATS, False),
-        ("a line that starts with Error:", "Error: something\n" + COMPLETED + STATS, False),
-        ("liveness left out (-dfid)", COMPLETED + STATS, True),
-        ("liveness set up and not finished", TEMPORAL + COMPLETED + STATS, True),
-        ("liveness checked where none is declared", TEMPORAL + FINISHED + COMPLETED + STATS, False),
+        ("nothing at all", ""),
+        ("a time budget: completed, states left", COMPLETED + LEFT),
+        ("no statistics", COMPLETED),
+        ("rc 0 without the completion message", STATS + DEPTH),
+        ("an error in a liveness property", said(2102, "Attempted", 1) + COMPLETED + STATS),
+        ("a line that starts with Error:", "Error: something\n" + COMPLETED + STATS),
+        ("liveness set up and not finished", TEMPORAL + COMPLETED + STATS),
     ],
 )
-def test_misleading_output_is_not_a_pass(why: str, text: str, liveness: bool) -> None:
+def test_misleading_output_is_not_a_pass(why: str, text: str) -> None:
     """TLC has printed each of these with exit code 0, or it would be easy to overlook."""
-    assert verdict(text, 0, liveness).outcome == "error", why
+    assert verdict(text).outcome == "error", why
 
 
 def test_a_violation_with_exit_code_zero_is_an_error() -> None:
@@ -75,8 +72,7 @@ def test_completed_with_an_odd_exit_code(code: int) -> None:
 
 
 def test_liveness_passes_only_when_finished() -> None:
-    assert verdict(TEMPORAL + FINISHED + COMPLETED + STATS, 0, True).said == "ok"
-    assert verdict(COMPLETED + STATS, 0, None).said == "ok"
+    assert verdict(TEMPORAL + FINISHED + COMPLETED + STATS).said == "ok"
 
 
 def test_invariant_by_name_with_its_trace() -> None:
@@ -111,9 +107,9 @@ def test_refinement_is_named_by_its_place_or_by_the_only_property() -> None:
 def test_temporal_violation_takes_the_only_property() -> None:
     text = TEMPORAL + said(2116, "Temporal properties were violated.\n", 1)
     tail = FINISHED + STATS
-    stuttering = verdict(text + FIRST + SECOND + STUTTER + tail, 13, True, temporal="End")
+    stuttering = verdict(text + FIRST + SECOND + STUTTER + tail, 13, temporal="End")
     assert (stuttering.said, stuttering.loop_to, len(stuttering.trace)) == ("violates End", 0, 2)
-    lasso = verdict(text + FIRST + SECOND + BACK + tail, 13, True)
+    lasso = verdict(text + FIRST + SECOND + BACK + tail, 13)
     assert (lasso.violated, lasso.loop_to) == ("", 2)
 
 

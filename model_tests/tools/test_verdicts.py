@@ -18,10 +18,9 @@ from conformance.browser import Browser
 from dev import main_job
 from dev.verdicts import judge, page
 from dev.verdicts.judge import Reports
-from dev.verdicts.protocols import MODEL, PROTOCOLS, Protocol
+from dev.verdicts.protocols import MODEL, MODELS, PROTOCOLS, Protocol
 from lychgate_conformance.verdict import Verdict as CaseVerdict
-from lychgate_tools.check import manifest
-from lychgate_tools.check.spec_dir import own_spec
+from lychgate_tools.check.spec_dir import TlcModel, own_spec
 from lychgate_tools.tlc import cfg
 from tools.programs import main, parse
 
@@ -40,17 +39,17 @@ def sentences(reports: Reports, row: int, column: int) -> str:
     return " ".join(it.sentence for it in judge.rows(reports)[row].verdicts[column].findings)
 
 
-def _passed_model(model: manifest.TlcModel) -> dict[str, Any]:
+def _passed_model(model: TlcModel) -> dict[str, Any]:
     return {
         "name": model.name,
         "expect": model.expect,
         "verdict": model.expect,
         "detail": "",
-        "distinct": model.distinct,
+        "distinct": 100,
         "problems": [],
         "trace": [],
         "conditions_not_judged": [],
-        "conditions_reached": list(cfg.parse(own_spec().config(model.config)).checked),
+        "conditions_reached": list(cfg.parse(model.config).checked),
     }
 
 
@@ -60,7 +59,7 @@ def _machine_report(**row: object) -> dict[str, Any]:
 
 def passing(has_strace: bool = True) -> Any:
     """Return reports in which every model and case that `./run` chooses has passed."""
-    models = [_passed_model(it) for it in manifest.load(own_spec()).models if it.main]
+    models = [_passed_model(own_spec().model(name)) for name in (*MODELS, "Queue", "Sql")]
     tlc = {"models": models, "not_checked": [], "dead_actions": [], "dead_clauses": []}
     actions = ["PowerCut", *(action for protocol in PROTOCOLS for action in protocol.actions)]
     shares = {action: {"taken": 2, "edges": 10} for action in actions}
@@ -115,24 +114,26 @@ def test_each_cell_counts_only_what_belongs_to_its_protocol() -> None:
         (MODEL, "violates NoLoss", "FFFFF+"),
         (MODEL, "violates RemovalStays", "~~~F~+"),
         (MODEL, "violates Deadlock", "FFFFF+"),
-        (MODEL, "ok", "FFFFF+"),  # The number of states differs from the manifest.
+        (MODEL, "ok", "FFFFF+"),  # A property cannot fail.
         (MODEL, "error timeout", "~~~~~+"),
-        ("DeadTasks", "violates EarlierIntact", "+FFF++"),
-        ("DeadLetterNoRepair", "ok", "+F++++"),
-        ("DeadLetterNoFsync", "violates OneAtATime", "++F+++"),
-        ("DeadLetterNoLockLoss", "error memory", "~+++++"),
+        ("MCDeadTasks", "violates EarlierIntact", "+FFF++"),
+        ("DeadLetterBrokenNoRepair", "ok", "+F++++"),
+        ("DeadLetterBrokenNoFsync", "violates OneAtATime", "++F+++"),
+        ("DeadLetterBrokenNoLock", "error memory", "~+++++"),
         ("Queue", "violates NothingIsLost", "+++++F"),
     ],
 )
 def test_a_wrong_result_of_tlc_shows_in_the_rows_that_rest_on_it(
     model: str, verdict: str, column: str
 ) -> None:
-    reports = with_model(model, verdict=verdict, problems=["it differs from the manifest"])
+    reports = with_model(model, verdict=verdict, problems=["it differs from its configuration"])
     assert columns(reports) == [column, *ALL_PASSED[1:]]
 
 
 def test_a_guarantee_that_the_model_no_longer_checks_does_not_hold() -> None:
-    reports = with_model(MODEL, conditions_reached=["OneAtATime", "NoLoss", "TasksStayPut"])
+    reports = with_model(
+        MODEL, conditions_reached=["OneAtATime", "NoLoss", "TasksAreKept", "TasksStayPut"]
+    )
     assert columns(reports)[TLC] == "+++~++"
     assert "does not check `RemovalStays`" in sentences(reports, 3, TLC)
 
@@ -231,7 +232,7 @@ def test_a_protocol_links_to_its_chapter(protocol: Protocol, tmp_path: Path) -> 
 
 def test_a_specification_with_other_variables_still_gets_its_page(tmp_path: Path) -> None:
     trace = [{"action": "Initial predicate", "values": {"renamed": "1"}}]
-    assert "no picture" in rendered(with_model("DeadLetterNoLockLoss", trace=trace), tmp_path)
+    assert "no picture" in rendered(with_model("DeadLetterBrokenNoLock", trace=trace), tmp_path)
 
 
 @pytest.mark.slow
@@ -243,7 +244,7 @@ def test_real_reports_give_verdicts_and_a_counterexample(
         return json.loads(capsys.readouterr().out)
 
     reports = Reports(
-        report("check", "DeadLetterNoRepair"),
+        report("check", "DeadLetterBrokenNoRepair"),
         report("walk", "--sample", "DeadLetterAlone", "--examples", "20"),
         report("conform", "--mutant", "no-tail-repair", "--case=L0-DMG-004", "--case=L1-KILL-002"),
         has_strace=True,

@@ -54,30 +54,23 @@ Vacuous == n >= 0
 """
 
 MODELS = {
-    "Good": ("Spec", "INVARIANTS TypeOK Mutex\nPROPERTIES Counts Ends", "ok", "liveness = true"),
-    "Barged": ("BadSpec", "INVARIANTS Mutex", "violates Mutex", ""),
-    "Lazy": ("LazySpec", "PROPERTY Ends", "violates Ends", "liveness = true"),
-}
-NUMBERS = {
-    "Good": {"distinct": 7, "depth": 5},
-    "Barged": {"trace_length": 3},
-    "Lazy": {"trace_length": 4},
+    "Tiny": ("holds", "Spec", "INVARIANTS TypeOK Mutex\nPROPERTIES Counts Ends"),
+    "TinyBarged": ("violates Mutex", "BadSpec", "INVARIANTS Mutex"),
+    "TinyLazy": ("violates Ends", "LazySpec", "PROPERTY Ends"),
 }
 
 
-def write(root: Path, module: str = MODULE, numbers: dict[str, dict[str, int]] = NUMBERS) -> Path:
+def config(verdict: str, behaviour: str, checked: str, most: int = 2) -> str:
+    return (
+        f"\\* This model {verdict}.\nSPECIFICATION {behaviour}\n"
+        f"CONSTANTS Workers = {{w1, w2}}  Max = {most}\n{checked}\n"
+    )
+
+
+def write(root: Path, module: str = MODULE) -> Path:
     """Write the specification into a directory, and return the argument for `--spec`."""
     root.mkdir(parents=True)
     (root / "Tiny.tla").write_text(module)
-    entries = []
-    for name, (behaviour, checked, expect, more) in MODELS.items():
-        (root / f"{name}.cfg").write_text(
-            f"SPECIFICATION {behaviour}\nCONSTANTS Workers = {{w1, w2}}\n  Max = 2\n{checked}\n"
-        )
-        measured = "".join(f"{key} = {value}\n" for key, value in numbers.get(name, {}).items())
-        entries.append(
-            f'[[model]]\nname = "{name}"\nmodule = "Tiny"\nconfig = "{name}.cfg"\n'
-            f'expect = "{expect}"\nclass = "quick"\n{measured}{more}\n'
-        )
-    (root / "manifest.toml").write_text("\n".join(entries))
+    for name, parts in MODELS.items():
+        (root / f"{name}.cfg").write_text(config(*parts))
     return root

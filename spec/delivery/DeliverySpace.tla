@@ -59,7 +59,7 @@ Total(zs) == IF zs = << >> THEN 0 ELSE Head(zs) + Total(Tail(zs))
 Bytes(i) == ItemBytes + i.size + i.reason
 \* Spare bytes are counted only as far as a segment has room for them, so they exclude no payload.
 WithSpare(z) == IF z <= SegBytes /\ z + SpareBytes > SegBytes THEN SegBytes ELSE z + SpareBytes
-Worst(i) == IF i.st = "q" THEN Bytes(i) ELSE WithSpare(ItemBytes + i.size + ReasonMax)
+Worst(i) == IF i.st = "quarantined" THEN Bytes(i) ELSE WithSpare(ItemBytes + i.size + ReasonMax)
 Sizes(is) == [k \in 1..Len(is) |-> Bytes(is[k])]
 Worsts(is) == [k \in 1..Len(is) |-> Worst(is[k])]
 QuarantineMax == AckBytes + ReasonMax
@@ -80,7 +80,7 @@ Log(z) ==
 
 Init == items = << >> /\ log = Empty /\ bytes = 0
 
-Item(p) == [size |-> p, st |-> "p", reason |-> 0]
+Item(p) == [size |-> p, st |-> "pending", reason |-> 0]
 Enqueue(p) ==
   /\ Len(items) < ItemsMax
   /\ Admits(Append(items, Item(p)))
@@ -88,19 +88,19 @@ Enqueue(p) ==
   /\ Log(Bytes(Item(p)))
 
 \* An item can be claimed again when its lease has run out, so it may need any number of records.
-Claim(k) == /\ k <= Len(items) /\ items[k].st \in {"p", "c"}
-            /\ items' = [items EXCEPT ![k].st = "c"] /\ Log(ClaimBytes)
-Retry(k) == /\ k <= Len(items) /\ items[k].st = "c"
-            /\ items' = [items EXCEPT ![k].st = "p"] /\ Log(RetryBytes)
-Ack(k) == /\ k <= Len(items) /\ items[k].st = "c"
+Claim(k) == /\ k <= Len(items) /\ items[k].st \in {"pending", "claimed"}
+            /\ items' = [items EXCEPT ![k].st = "claimed"] /\ Log(ClaimBytes)
+Retry(k) == /\ k <= Len(items) /\ items[k].st = "claimed"
+            /\ items' = [items EXCEPT ![k].st = "pending"] /\ Log(RetryBytes)
+Ack(k) == /\ k <= Len(items) /\ items[k].st = "claimed"
           /\ items' = SubSeq(items, 1, k - 1) \o SubSeq(items, k + 1, Len(items))
           /\ Log(AckBytes)
-Quarantine(k, n) == /\ k <= Len(items) /\ items[k].st = "c"
-                    /\ items' = [items EXCEPT ![k].st = "q", ![k].reason = n]
+Quarantine(k, n) == /\ k <= Len(items) /\ items[k].st = "claimed"
+                    /\ items' = [items EXCEPT ![k].st = "quarantined", ![k].reason = n]
                     /\ Log(AckBytes + n)
 
 \* A queue that has only quarantined items has nothing left to do.
-Finished == (\A k \in 1..Len(items) : items[k].st = "q") /\ UNCHANGED vars
+Finished == (\A k \in 1..Len(items) : items[k].st = "quarantined") /\ UNCHANGED vars
 
 Next == \/ \E p \in Payloads : Enqueue(p)
         \/ \E k \in 1..ItemsMax : Claim(k) \/ Retry(k) \/ Ack(k)
@@ -118,8 +118,8 @@ Counted == IF log[1] <= 1 THEN bytes = log[2] ELSE bytes \in log[2]..(log[1] * S
 \* Every control record that an item may need has room, so the item can always be finished.
 NeverStuck ==
   \A k \in 1..Len(items) :
-    /\ items[k].st \in {"p", "c"} => HasRoom(ClaimBytes)
-    /\ items[k].st = "c" => HasRoom(RetryBytes) /\ HasRoom(QuarantineMax)
+    /\ items[k].st \in {"pending", "claimed"} => HasRoom(ClaimBytes)
+    /\ items[k].st = "claimed" => HasRoom(RetryBytes) /\ HasRoom(QuarantineMax)
 
 \* SELF-CHECK.  If the queue is opened again with the same limits, its items are admitted (L12).
 StaysAdmitted == Admits(items)
@@ -140,16 +140,16 @@ Progress ==
   /\ \A p \in Payloads : Len(items) < ItemsMax /\ Admits(Append(items, Item(p))) =>
                            ENABLED (Enqueue(p) /\ Len(items') = Len(items) + 1)
   /\ \A k \in 1..Len(items) :
-       /\ items[k].st \in {"p", "c"} => ENABLED (Claim(k) /\ items'[k].st = "c")
-       /\ items[k].st = "c" =>
-            /\ ENABLED (Retry(k) /\ items'[k].st = "p")
+       /\ items[k].st \in {"pending", "claimed"} => ENABLED (Claim(k) /\ items'[k].st = "claimed")
+       /\ items[k].st = "claimed" =>
+            /\ ENABLED (Retry(k) /\ items'[k].st = "pending")
             /\ ENABLED (Ack(k) /\ Len(items') = Len(items) - 1)
-            /\ \A n \in Reasons : ENABLED (Quarantine(k, n) /\ items'[k].st = "q"
+            /\ \A n \in Reasons : ENABLED (Quarantine(k, n) /\ items'[k].st = "quarantined"
                                                              /\ items'[k].reason = n)
 
 \* A quarantined item stays, with its reason (L8).
 QuarantineStays ==
-  [][\A k \in 1..Len(items) : items[k].st = "q" =>
+  [][\A k \in 1..Len(items) : items[k].st = "quarantined" =>
        \E l \in 1..Len(items') : items'[l] = items[k]]_vars
 
 \* SELF-CHECK.  The log is compacted only if a record does not fit after it.

@@ -4,10 +4,6 @@ EXTENDS DeliverySpace
 
 \* The queue admits whatever fits now, and reserves nothing (L9).
 AdmitsWhatFits(is) == InLimit(Pack(Empty, Sizes(is)))
-\* It reserves no room for the reasons of quarantined items.
-AdmitsNoReason(is) == InLimit(Place(Pack(Empty, Sizes(is)), ControlMax))
-\* It reserves no room for a control record.
-AdmitsNoControl(is) == InLimit(Pack(Empty, Worsts(is)))
 \* It counts the bytes of the records, but not the gaps that they leave at the ends of segments.
 AdmitsNoGaps(is) == /\ Total(Worsts(is)) + ControlMax <= SegMax * SegBytes
                     /\ \A k \in 1..Len(is) : Worst(is[k]) <= SegBytes

@@ -8,16 +8,12 @@ ClaimBatch(s, i) == [j \in Ids |-> IF j \in Claimable(s) THEN WithClaim(rows[j],
 \* A thread begins its run without checking its lease, or trusts a heartbeat after its freeze.
 BeginAnyway(s)    == ~IsStopping(s)
 TrustHeartbeat(s) == ~IsStopping(s) /\ s[1] \notin lapsed
-\* A thread that has a claim begins its run although the worker stops.
-IgnoreStop(s)     == thread[s].inLease
 
-\* A finish needs only the id of its task, or only the slot and no token.
-StoreUnfenced(s) == IsStored(thread[s].id)
-StoreBySlot(s)   == thread[s].id \in HeldBy(s)
+\* A finish needs only the slot, and no token.
+StoreBySlot(s) == thread[s].id \in HeldBy(s)
 
-\* A key is taken until its task has left the store, or the store ignores keys.
+\* A key is taken until its task has left the store.
 TakenWhileStored == \E i \in Ids : i[1] \in Keyed /\ IsStored(i)
-NeverTaken       == FALSE
 
 \* A task dies when it has crashed often enough, whether or not it ran alone.
 BlameByCount(job) == job.crashes + 1 >= CrashesMax
@@ -26,13 +22,8 @@ AlwaysAlone(s)    == TRUE
 \* No task is ever a suspect, so one that kills its workers does that for ever.
 ForgetCrash(job)  == OutcomeOf("giveBack", job)
 
-\* A run that outlasts the grace period of a stop counts as a crash, or as a success.
-StopAsCrash(job)   == AfterCrash(job)
-StopAsSuccess(job) == OutcomeOf("done", job)
-
-\* A task becomes a dead task when it has one retry left.
-DieEarly(job) == OutcomeOf(IF job.attempts + 1 < Retries THEN "retry" ELSE "dead",
-                           [FreshJob EXCEPT !.attempts = job.attempts + 1])
+\* A run that outlasts the grace period of a stop counts as a crash.
+StopAsCrash(job) == AfterCrash(job)
 
 \* An operator who has once seen a dead task can add its successor.
 MayReviveAgain(i) == i[2] < Revivals /\ rows[i].place = "gone" /\ ~told[i].succeeded

@@ -17,8 +17,9 @@
 EXTENDS Integers, Sequences, FiniteSets
 
 CONSTANTS
-  Slots,      \* These are the threads. Thread 12 is the second one of worker 1.
-  Tasks,      \* They are put in the order of their numbers, which are below 10.
+  Workers,
+  TwoThreaded,  \* These workers have two threads, and all others have one.
+  Tasks,      \* They are put in the order of their numbers, which begin with 1.
   Keyed,      \* These tasks have a key, and it is the same for all.
   Outcomes,   \* This is a subset of {"Done", "Retry", "GiveBack", "DeadLetter"}.
   Features,   \* This is a subset of {"time", "update", "leave", "within", "retry dead"}.
@@ -30,9 +31,11 @@ Lease == 1
 Stale == Lease + 1
 Older(age) == IF age < Stale THEN age + 1 ELSE age
 
-WorkerOf(s) == s \div 10
-Workers == {WorkerOf(s) : s \in Slots}
-Successor(t) == t + 10
+Steady == "A"  \* This worker never freezes or leaves.
+Slots == (Workers \X {1}) \cup (TwoThreaded \X {2})  \* A slot is one thread of one worker.
+NoSlot == <<"nobody", 0>>
+WorkerOf(s) == s[1]
+Successor(t) == Cardinality(Tasks) + t  \* The retry of a dead task is a task with a new number.
 Ids == Tasks \cup {Successor(t) : t \in Tasks}
 Answers == {"answered", "lost", "late"}
 
@@ -53,7 +56,7 @@ History == <<added, froze, unserved>>
 vars == <<db, beat, held, late, open, worker, isUp, faults, History>>
 
 NoClaim == [id |-> 0, token |-> 0, age |-> 0, outcome |-> "none"]
-NoCall == [name |-> "none", slot |-> 0, claim |-> NoClaim]
+NoCall == [name |-> "none", slot |-> NoSlot, claim |-> NoClaim]
 NoPut == [id |-> 0, duplicateOf |-> {}]
 
 Init ==
@@ -74,7 +77,7 @@ ClaimsOf(d, s) == {t \in RowIds(d) : d.row[t].slot = s}
 KeyHolders(d) == {t \in RowIds(d) : d.row[t].hasKey}
 
 Insert(d, t) ==
-  LET new == [slot |-> 0, token |-> 0, age |-> 0, suspicion |-> "none", interrupted |-> FALSE,
+  LET new == [slot |-> NoSlot, token |-> 0, age |-> 0, suspicion |-> "none", interrupted |-> FALSE,
               hasKey |-> t \in Keyed, value |-> "put"]
   IN  [d EXCEPT !.row = [u \in RowIds(d) \cup {t} |-> IF u = t THEN new ELSE d.row[u]],
                 !.line = Append(@, t)]
@@ -85,7 +88,7 @@ Unlist(d, t) == [d EXCEPT !.row = [u \in RowIds(d) \ {t} |-> d.row[u]], !.line =
 \* If the worker shows a sign of life, the suspicion stays in the row, but becomes "void".
 Alive(row) == [row EXCEPT !.suspicion = IF @ = "none" THEN "none" ELSE "void"]
 Renewed(row) == [Alive(row) EXCEPT !.age = 0]
-Unclaimed(row) == [row EXCEPT !.slot = 0, !.age = 0, !.suspicion = "none"]
+Unclaimed(row) == [row EXCEPT !.slot = NoSlot, !.age = 0, !.suspicion = "none"]
 Interrupted(row) == [Unclaimed(row) EXCEPT !.interrupted = TRUE]
 
 \* SqlBroken replaces each of the following definitions by a design that fails.
@@ -99,12 +102,13 @@ MayInterrupt(row) == row.suspicion = "old"
 AddsSuccessor(t) == t \in db.dead
 
 DoClaim(d, s) ==
-  LET due == SelectSeq(d.line, LAMBDA t : d.row[t].slot = 0 /\ t \notin Pinned)
+  LET due == SelectSeq(d.line, LAMBDA t : d.row[t].slot = NoSlot /\ t \notin Pinned)
   IN  IF ClaimsToReturn(d, s) # {}
       THEN [d EXCEPT !.row[CHOOSE t \in ClaimsOf(d, s) : TRUE] = RenewedByClaim(@)]
       ELSE IF due = << >> THEN d
       ELSE [d EXCEPT !.row[Head(due)] =
-              [@ EXCEPT !.slot = s, !.token = @ + 1, !.hasKey = KeepsKeyWhenClaimed(d.row[Head(due)])]]
+              [@ EXCEPT !.slot = s, !.token = @ + 1,
+                        !.hasKey = KeepsKeyWhenClaimed(d.row[Head(due)])]]
 
 Holds(d, s, claim) == claim.id \in RowIds(d) /\ PassesFence(d.row[claim.id], s, claim)
 
@@ -191,7 +195,7 @@ CommitLate ==
    from two workers, and neither needs to live for long. *)
 
 Heartbeat(w) ==
-  LET Swept(row) == IF row.slot = 0 THEN row
+  LET Swept(row) == IF row.slot = NoSlot THEN row
                     ELSE IF WorkerOf(row.slot) = w THEN Alive(row)
                     ELSE IF ~IsOverdue(row) THEN row
                     ELSE IF MayInterrupt(row) THEN Interrupted(row)
@@ -202,7 +206,7 @@ Heartbeat(w) ==
       /\ UNCHANGED <<held, late, open, worker, isUp, faults, History>>
 
 Leave(w) ==
-  /\ "leave" \in Features /\ MayCall(w) /\ w # 1
+  /\ "leave" \in Features /\ MayCall(w) /\ w # Steady
   /\ worker' = [worker EXCEPT ![w] = "left"]
   /\ beat' = [beat EXCEPT ![w] = Stale]
   /\ held' = [s \in Slots |-> IF WorkerOf(s) = w THEN NoClaim ELSE held[s]]
@@ -239,7 +243,7 @@ RetryDead(t) ==
   /\ UNCHANGED <<beat, held, late, open, worker, isUp, faults, froze, unserved>>
 
 -----------------------------------------------------------------------------
-(* TIME AND FAULTS. Worker 1 never freezes or leaves. A worker that never wakes up was killed. *)
+(* TIME AND FAULTS. A worker that never wakes up was killed. *)
 
 \* A worker that can send a heartbeat sends one in each interval.
 Tick ==
@@ -248,12 +252,13 @@ Tick ==
   /\ held' = [s \in Slots |-> IF held[s] = NoClaim THEN NoClaim
                               ELSE [held[s] EXCEPT !.age = Older(@)]]
   /\ db' = [db EXCEPT !.row = [t \in RowIds(db) |->
-              IF db.row[t].slot = 0 THEN db.row[t]
-              ELSE [db.row[t] EXCEPT !.age = Older(@), !.suspicion = IF @ = "new" THEN "old" ELSE @]]]
+              IF db.row[t].slot = NoSlot THEN db.row[t]
+              ELSE [db.row[t] EXCEPT !.age = Older(@),
+                                     !.suspicion = IF @ = "new" THEN "old" ELSE @]]]
   /\ UNCHANGED <<late, open, worker, isUp, faults, History>>
 
 Freeze(w) ==
-  /\ w # 1 /\ worker[w] = "awake" /\ Spend("freeze")
+  /\ w # Steady /\ worker[w] = "awake" /\ Spend("freeze")
   /\ worker' = [worker EXCEPT ![w] = "frozen"] /\ froze' = froze \cup {w}
   /\ UNCHANGED <<db, beat, held, late, open, isUp, added, unserved>>
 
@@ -303,7 +308,7 @@ LivingWorkersKeepClaims == \A s \in Slots : Runs(s) /\ WorkerOf(s) \notin froze 
 \* A thread never has a second claim.  It would not run that task, and its heartbeats would keep all
 \* other workers from running it.
 OneClaimPerThread ==
-  \A t, u \in RowIds(db) : db.row[t].slot # 0 /\ db.row[u].slot = db.row[t].slot => t = u
+  \A t, u \in RowIds(db) : db.row[t].slot # NoSlot /\ db.row[u].slot = db.row[t].slot => t = u
 
 WaitsForFirstRun == {t \in Keyed \cap RowIds(db) : db.row[t].token = 0}
 
@@ -327,7 +332,8 @@ InterruptionsAreExact ==
 \* No task stays stored for ever, even if its worker was killed.
 EveryTaskEnds == \A t \in Tasks : t \in RowIds(db) ~> t \notin RowIds(db)
 
-THEOREM Spec => /\ [](LeaseIsKept /\ OneClaimPerThread /\ KeySuppressesDuplicates /\ DuplicateIsNotLost)
+THEOREM Spec => /\ [](LeaseIsKept /\ OneClaimPerThread)
+                /\ [](KeySuppressesDuplicates /\ DuplicateIsNotLost)
                 /\ EndedStaysEnded /\ InterruptionsAreExact
 THEOREM FaultMax <= 1 \/ "outage" \notin Faults => (Spec => []LivingWorkersKeepClaims)
 THEOREM FairSpec => EveryTaskEnds

@@ -1,12 +1,9 @@
 ------------------------------ MODULE SqlBroken ------------------------------
 (***************************************************************************)
 (* These designs fail.  A model puts one of the definitions in the place   *)
-(* of the correct one, as in `PassesFence <- NoFence`.                     *)
+(* of the correct one, as in `PassesFence <- FenceWithoutToken`.           *)
 (***************************************************************************)
 EXTENDS Sql
-
-\* A worker that wakes up ends the claim that another worker has by now.
-NoFence(row, s, claim) == TRUE
 
 \* A call that commits late ends the next claim that the same worker has on the task.
 FenceWithoutToken(row, s, claim) == WorkerOf(row.slot) = WorkerOf(s)
@@ -26,17 +23,11 @@ InterruptAtOnce(row) == TRUE
 \* Nobody sweeps, as if each short-lived worker waited an interval before its first sweep.
 NeverInterrupt(row) == FALSE
 
-\* Nobody records that a claim was interrupted, so the queue never counts the crashes of a task.
-NotMarked(row) == Unclaimed(row)
-
 \* The waiting task runs before the application's transaction commits, and misses its changes.
 NothingLocked == {}
 
 \* A put is dropped because of a task that has already begun.
 KeyKept(row) == row.hasKey
-
-\* The key is not unique.
-NoKeyHolders(d) == {}
 
 \* The second operator adds the successor again, after it has run.
 AddsUnlessStored(t) == Successor(t) \notin RowIds(db)

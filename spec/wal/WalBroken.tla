@@ -9,28 +9,20 @@ EXTENDS Wal
 \* Flush: `sync` returns without an fsync.
 FlushNamesOnly == <<"FsyncName">>
 
-\* NewLog: a rewrite leaves out one step.
-NewLogNoCopy == <<"Create", "Own", "FsyncCopy", "FsyncName">>
-NewLogNoFsyncCopy == <<"Create", "Own", "Copy", "FsyncName">>
+\* NewLog: a rewrite does not fsync the name of its new log.
 NewLogNoFsyncName == <<"Create", "Own", "Copy", "FsyncCopy">>
 
 \* Rewrite: the old log is deleted as soon as the copy is written.
 RewriteUnlinkFirst(n) ==
   <<"Create", "Own", "Copy">> \o [k \in 1..n |-> "Unlink"] \o <<"FsyncCopy", "FsyncName">>
 
-\* DeleteOld: the old files stay, or their deletion is not made durable.
-DeleteNothing(n) == << >>
+\* DeleteOld: the deletion of the old files is not made durable.
 DeleteNoFsync(n) == [k \in 1..n |-> "Unlink"]
 
-\* Adoption: the orphan is deleted, although its tasks were not written to the log.
-AdoptionNoMerge == <<"FsyncMerge">> \o DeleteOld(1)
 \* FsyncMerge: the tasks of the orphan were written to the log, but not fsynced.
 SkipFsyncMerge(w) == At(w, "FsyncMerge") /\ UNCHANGED stored /\ Do(w, TakeIn(w))
-\* Inherited: a worker reads nothing from an orphan.
-InheritedNothing(w) == {}
 
-\* CanLock: a worker uses a file without its lock, or does not check that it still has its name.
-CanLockHeld(f) == f \in dir.now
+\* CanLock: a worker does not check that the file which it has locked still has its name.
 CanLockDeleted(f) == \A w \in Workers : f \notin LockedBy(w)
 \* CanLock: a worker closes an old file before it unlinks it, so another one can lock it.
 CanLockClosed(f) ==

@@ -3,7 +3,7 @@
 While one batch is being written, the next one collects the items of all callers that arrive. The
 first of these callers is the *leader* of that batch: it waits for its turn and writes. The others
 are *followers*, who wait for the leader and get its result. The idea is that of `DBImpl::Write` in
-LevelDB. Specification: spec/dead-letters/GroupCommit.tla, whose actions the comments name.
+LevelDB. Specification: spec/wal/GroupCommit.tla, whose actions the comments name.
 
 An interrupt such as Ctrl-C may end a leader anywhere. So followers wait for a lock that the leader
 holds in a `with` block, and need no message from it.

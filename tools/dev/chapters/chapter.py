@@ -26,7 +26,7 @@ class Switch:
     effect: str
     """These sentences say what goes wrong, and why."""
     model: str
-    """This model of the manifest lacks the step."""
+    """This model lacks the step."""
     mutant: Mutant
     """This patch of the core lacks the step. It names the conformance case that catches it."""
     suite_says: str = ""

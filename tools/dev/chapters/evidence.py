@@ -16,7 +16,6 @@ from typing import Any
 
 from dev import harness
 from dev.chapters.chapter import Chapter, chapters, switches
-from lychgate_tools.check import manifest
 from lychgate_tools.check.spec_dir import own_spec
 from lychgate_tools.check.spec_text import without_comments
 from lychgate_tools.page.from_dead_letter import Behaviour
@@ -82,9 +81,8 @@ def tlc_tasks() -> dict[str, TlcTask]:
     names = [it.model for it in switches().values()]
     names += [it.counterexample for it in chapters() if it.counterexample]
     tasks = {it.name: story(it, modules["DeadLetter"]) for it in chapters()}
-    for model in manifest.load(spec).chosen(names, ""):
-        config = spec.config(model.config)
-        tasks[model.name] = TlcTask(modules, model.module, config, model.liveness, model.deadlock)
+    for model in map(spec.model, names):
+        tasks[model.name] = TlcTask(modules, model.module, model.config)
     return tasks
 
 

@@ -104,7 +104,7 @@ def _counterexample(trace: Trace, model: str, pictures: dict[str, str]) -> Itera
     yield "\n".join(rows)
     yield f"**✗** {trace.steps[-1].violation} The picture shows the last state."
     yield _picture(trace.steps[-1], model, pictures)
-    yield f"`{trace.command}` prints all states."
+    yield f"`{trace.command} --full` prints all steps."
 
 
 def _exercise(exercise: Exercise) -> Iterator[str]:
@@ -120,5 +120,5 @@ def _exercise(exercise: Exercise) -> Iterator[str]:
     )
     yield "<details><summary><b>Solution</b></summary>"
     yield _fenced("diff", changed)
-    yield f"TLC says `{exercise.model}: {exercise.verdict}`. {exercise.solution}"
+    yield f"TLC says `{exercise.verdict}`. {exercise.solution}"
     yield "</details>"

@@ -33,8 +33,8 @@ cut may leave, mounted them, and read their files.
   hundred NULs. `g=f` means that g is a second name of f. A `z` is old data of another file.
 - **Mounts** counts the images that were mounted, and **seen** the different states after the last
   step of each program.
-- **Outside** counts the states that our [file-system model](file-system-spec.md) does not allow.
-  It must be 0.
+- **Outside** counts the states that our [file-system model](../spec/file-system/README.md)
+  does not allow. It must be 0.
 - A state that we have not seen may still occur, because the search is bounded.
 - This page shows the programs of the [crash handbook](crash-handbook.md), and
   [litmus.json](litmus.json) contains all programs. To run one on your kernel, use

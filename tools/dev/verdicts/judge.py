@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from enum import Enum
 from typing import Any, NamedTuple
 
-from dev.verdicts.protocols import MODEL, PROTOCOLS, Protocol
+from dev.verdicts.protocols import MODEL, MODELS, PROTOCOLS, Protocol
 from lychgate_conformance.harness.case import case_of
 from lychgate_conformance.verdict import Verdict as CaseVerdict
 from lychgate_tools.ui import counted
@@ -155,9 +155,8 @@ def _model(name: str, result: Report | None) -> Finding:
 
 
 def _other_models(report: Report) -> Verdict:
-    own = {name for it in PROTOCOLS for name in (MODEL, it.detailed_model, it.broken_model)}
     results = {result["name"]: result for result in report["models"]}
-    others = [name for name in (*results, *report["not_checked"]) if name not in own]
+    others = [name for name in (*results, *report["not_checked"]) if name not in MODELS]
     findings = [_model(name, results.get(name)) for name in others]
     for dead in report["dead_actions"]:
         findings.append(Finding(Status.FAILED, f"No model takes the action `{dead['action']}`."))

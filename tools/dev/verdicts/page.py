@@ -14,7 +14,6 @@ from dev.verdicts.judge import CHECKS, Report, Reports, Row, Status, Verdict, ro
 from dev.verdicts.protocols import MODEL, Protocol
 from dev.walk import command_of
 from lychgate_conformance import frame
-from lychgate_tools.check import manifest
 from lychgate_tools.check.spec_dir import locate
 from lychgate_tools.page import draw, from_dead_letter
 from lychgate_tools.tlc.values import parse
@@ -105,7 +104,7 @@ def _broken_design(protocol: Protocol, tlc: Report) -> str:
     result = _result(protocol.broken_model, tlc)
     if result is None or not result["trace"]:
         return ""
-    [model] = manifest.load(locate(tlc["spec"])).chosen([protocol.broken_model], "")
+    model = locate(tlc["spec"]).model(protocol.broken_model)
     summary = f"<b>Broken on purpose:</b> {frame.text(model.about)} See TLC's counterexample."
     broken = f"`{model.name}` is a design that we have changed, and not the real one."
     trace = _counterexample(result, tlc, broken)

@@ -1,38 +1,29 @@
-"""`lychgate check` runs TLC on the models, and compares each result with its manifest.
+"""`lychgate check` runs TLC on the models, and compares each result with its configuration.
 
-It compares the verdict, the name of the violated property, the length of the counterexample, and
-the size of the state graph. A model must reach the condition of each of its properties (see
-`conditions`), and each action must be taken in some quick model. Every difference gives exit code
-1, because a state graph that has shrunk may no longer contain the states that matter.
+The first comment of a configuration says what TLC must find (see `spec_dir`). A model must also
+reach the condition of each of its properties (see `conditions`), and a run of all small models must
+take each action and reach each clause. Every difference gives exit code 1.
 """
 
 from __future__ import annotations
 
 import argparse
-import json
 import shlex
 import sys
-from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, NoReturn
+from typing import Any
 
-from lychgate_tools.check import manifest as manifests
-from lychgate_tools.check import trace_text
-from lychgate_tools.check.manifest import TlcModel
 from lychgate_tools.check.models import (
     ModelResult,
     TlcLimits,
-    cannot_fail,
     dead_actions,
     dead_clauses,
     default_jobs,
-    measurements,
-    merged_coverage,
     run_models,
 )
-from lychgate_tools.check.spec_dir import Spec, in_words, locate, reports_dir
+from lychgate_tools.check.spec_dir import Spec, TlcModel, locate, own_spec
 from lychgate_tools.options import duration, memory, positive
 from lychgate_tools.tlc import toolchain
 from lychgate_tools.tlc.runner import Runner
@@ -40,45 +31,39 @@ from lychgate_tools.tlc.toolchain import Toolchain
 from lychgate_tools.tlc.values import render
 from lychgate_tools.ui import ExitCode, Progress, UserError, colour, counted, print_json, table
 
-EXAMPLE = """lychgate check --main
-  lychgate check --trace DeadLetterOriginal"""
-_TIMEOUT_S = {"quick": 900.0, "full": 7200.0}
+EXAMPLE = """lychgate check DeadLetter
+  lychgate check --trace DeadLetterBrokenOriginal"""
+_SMALL_TIMEOUT_S = 900.0
+_LARGE_TIMEOUT_S = 7200.0
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("models", nargs="*", metavar="MODEL", help="check only these models")
     parser.add_argument(
-        "--time-class",
-        dest="time_class",
-        choices=manifests.CLASSES,
-        help="check all quick models, or all large ones (default: quick)",
+        "models", nargs="*", metavar="MODEL", help="check these models (default: all small ones)"
     )
-    parser.add_argument(
-        "--main",
-        action="store_true",
-        help="check only the main models, and one rejected design for each protocol",
-    )
+    parser.add_argument("--large", action="store_true", help="check the large models")
     parser.add_argument("--list", action="store_true", help="list the models and run nothing")
     parser.add_argument(
-        "--trace", metavar="MODEL", help="print the counterexample of one model, step by step"
+        "--trace", metavar="MODEL", help="check one model, and show its counterexample"
     )
     parser.add_argument(
-        "--page",
-        metavar="FILE",
-        help="with --trace: also write the counterexample as an HTML page",
+        "--full", action="store_true", help="with --trace: also show the steps that do not matter"
     )
     parser.add_argument(
-        "--record", action="store_true", help="write the measured numbers into the manifest"
+        "--page", metavar="FILE", help="with --trace: also write the counterexample as a web page"
     )
-    parser.add_argument(
-        "--spec", metavar="DIR", help="check this directory (default: the nearest spec/)"
+    where = parser.add_mutually_exclusive_group()
+    where.add_argument(
+        "--spec", metavar="DIR", help="check this directory (default: this one, or the next spec/)"
     )
-    parser.add_argument("--report", metavar="DIR", help="write the report check.json to DIR")
+    where.add_argument(
+        "--installed", action="store_true", help="check the specification that came with lychgate"
+    )
     parser.add_argument(
         "--jobs",
         type=positive,
         metavar="N",
-        help="check N models at once (default: up to 4 quick models, or 1 large one)",
+        help="check N models at once (default: up to 4 small models, or 1 large one)",
     )
     parser.add_argument(
         "--memory", type=memory, metavar="SIZE", help="give TLC this much Java heap, such as 2g"
@@ -89,284 +74,215 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    spec = locate(args.spec)
-    manifest = manifests.load(spec)
     _check_options(args)
-    time_class = args.time_class or "quick"
+    spec = own_spec() if args.installed else locate(args.spec)
     names = [args.trace] if args.trace else args.models
-    chosen = [model for model in manifest.chosen(names, time_class) if model.main or not args.main]
+    chosen = [spec.model(name) for name in dict.fromkeys(names)] or spec.models()
+    if args.large or not (names or args.list):
+        chosen = [model for model in chosen if model.is_large == args.large]
     if args.list:
-        is_narrowed = names or args.time_class or args.main
-        return _list(chosen if is_narrowed else list(manifest.models), args.json)
+        return _list(chosen, args.json)
     if not chosen:
-        kind = "main" if args.main else time_class
-        raise UserError(f"{spec.root} has no {kind} model", ExitCode.USAGE)
-    is_whole = not (names or args.main or args.record) and time_class == "quick"
-    scope = _Scope(spec, toolchain.find(), manifest.models, chosen, is_whole)
-    modules = in_words(spec.modules()) if args.trace and not chosen[0].positive else spec.modules()
-    limits = _limits(args, chosen)
-    with Runner(scope.tools) as runner, Progress("TLC", unit="states") as progress:
-        results = run_models(spec, modules, chosen, runner, limits, progress, is_whole)
-    if len(results) < len(chosen):
-        _interrupted(args, scope, results)
-    if args.trace:
-        [result] = results
-        if args.page:
-            _write_page(args, spec, result)
-        return _print_trace(scope, result, args.json)
-    if args.record:
-        return _record(scope, results)
-    dead = _Dead(dead_actions(results), dead_clauses(results)) if is_whole else _Dead()
-    code = _exit_code(results, dead)
-    _show(args, scope, results, dead, code)
-    return code
-
-
-@dataclass(frozen=True)
-class _Dead:
-    """Holds the actions that no quick model takes, and the clauses that none of them reaches."""
-
-    actions: Sequence[tuple[str, str]] = ()  # Each pair is a module and an action.
-    clauses: Sequence[tuple[str, str]] = ()  # Each pair is a property and a place.
-
-    def lines(self) -> list[str]:
-        return [
-            f"{module}.{action}: no quick model ever takes this action"
-            for module, action in self.actions
-        ] + [
-            f"{place}: no quick model reaches the condition of this clause of {name}"
-            for name, place in self.clauses
-        ]
-
-
-@dataclass(frozen=True)
-class _Scope:
-    """Holds the specification, the TLC and the models that a verdict is about."""
-
-    spec: Spec
-    tools: Toolchain
-    models: Sequence[TlcModel]
-    chosen: Sequence[TlcModel]
-    finds_dead_actions: bool  # This needs the steps of all quick models.
-
-    @property
-    def left_out(self) -> list[TlcModel]:
-        return [model for model in self.models if model not in self.chosen]
-
-    @property
-    def subject_line(self) -> str:
-        return self.tools.subject_line(self.spec.root)
-
-    def left_out_line(self) -> str:
-        """Say which checks were not run, and which commands run them."""
-        counts = Counter(model.time_class for model in self.left_out)
-        parts = []
-        if counts["quick"]:
-            parts.append(f"{counted(counts['quick'], 'quick model')} (lychgate check)")
-        if counts["full"]:
-            large = counted(counts["full"], "large model")
-            parts.append(f"{large} (lychgate check --time-class full)")
-        if not self.finds_dead_actions:
-            parts.append("the search for actions and clauses that no model reaches")
-        return f"Left out: {', '.join(parts) or 'nothing'}."
+        size = "large" if args.large else "small"
+        raise UserError(f"{spec.root} has no {size} model", ExitCode.USAGE)
+    tools, is_whole = toolchain.find(), not (names or args.large)
+    with Runner(tools) as runner, Progress("TLC", unit="states") as progress:
+        results = run_models(spec, chosen, runner, _limits(args, chosen), progress, is_whole)
+    outcome = _Outcome(spec, tools, chosen, results, is_whole)
+    if args.trace and results:
+        _show_trace(args, spec, results[0])
+    if args.json:
+        print_json(_report(outcome))
+    elif results:
+        _print(outcome)
+    if outcome.not_checked:
+        raise KeyboardInterrupt
+    return outcome.code
 
 
 def _check_options(args: argparse.Namespace) -> None:
-    if args.page and not args.trace:
-        raise UserError(
-            "--page writes the counterexample of one model. Name the model with --trace",
-            ExitCode.USAGE,
-        )
+    if (args.page or args.full) and not args.trace:
+        message = "--page and --full concern one counterexample. Name its model with --trace"
+        raise UserError(message, ExitCode.USAGE)
+    if sum(map(bool, (args.models, args.trace, args.large))) > 1:
+        message = "choose the models in one way: by their names, with --trace, or with --large"
+        raise UserError(message, ExitCode.USAGE)
 
 
-def _interrupted(args: argparse.Namespace, scope: _Scope, results: list[ModelResult]) -> NoReturn:
-    """Show or record the results so far, because they may have taken hours."""
-    if results and args.record:
-        _record(scope, results)
-    elif results:
-        scope = replace(scope, finds_dead_actions=False)
-        _show(args, scope, results, _Dead(), ExitCode.INTERRUPTED)
-    raise KeyboardInterrupt
-
-
-def _show(
-    args: argparse.Namespace,
-    scope: _Scope,
-    results: list[ModelResult],
-    dead: _Dead,
-    code: int,
-) -> None:
-    report = _report(scope, results, dead, code)
-    if args.report:
-        _write(reports_dir(args.report) / "check.json", report)
-    if args.json:
-        print_json(report)
-        return
-    _print(results, dead, args.report)
-    print(scope.subject_line)
-    if names := report["not_checked"]:
-        print(f"These models were not checked before the interrupt: {' '.join(names)}")
-    print(scope.left_out_line())
-
-
-def _limits(args: argparse.Namespace, chosen: list[TlcModel]) -> TlcLimits:
-    """Return the limits that were asked for, or else those of the largest class."""
-    largest = max((model.time_class for model in chosen), key=manifests.CLASSES.index)
+def _limits(args: argparse.Namespace, chosen: Sequence[TlcModel]) -> TlcLimits:
+    """Return the limits that were asked for, or else those that suit the largest model."""
+    is_large = any(model.is_large for model in chosen)
     return TlcLimits(
-        args.jobs or default_jobs(largest),
-        args.memory or ("1g" if largest == "quick" else "2g"),
-        args.timeout or _TIMEOUT_S[largest],
+        args.jobs or default_jobs(is_large),
+        args.memory or ("2g" if is_large else "1g"),
+        args.timeout or (_LARGE_TIMEOUT_S if is_large else _SMALL_TIMEOUT_S),
     )
 
 
-# --- results ----------------------------------------------------------------------------------
+@dataclass(frozen=True)
+class _Outcome:
+    """Holds the results of one command, and what they are about."""
+
+    spec: Spec
+    tools: Toolchain
+    chosen: Sequence[TlcModel]
+    results: Sequence[ModelResult]
+    is_whole: bool  # All small models were chosen.
+
+    @property
+    def not_checked(self) -> list[str]:
+        """Return the chosen models that an interrupt has left without a result."""
+        ended = {result.model.name for result in self.results}
+        return [model.name for model in self.chosen if model.name not in ended]
+
+    @property
+    def left_out(self) -> list[str]:
+        chosen = {model.name for model in self.chosen}
+        return [name for name in self.spec.configs() if name not in chosen]
+
+    @property
+    def has_seen_every_state(self) -> bool:
+        """Return True if an action that was not taken so far is taken in no small model."""
+        searched = all(result.reach for result in self.results if result.model.holds)
+        return self.is_whole and searched and not self.not_checked
+
+    @property
+    def dead_actions(self) -> list[tuple[str, str]]:
+        return dead_actions(self.results) if self.has_seen_every_state else []
+
+    @property
+    def dead_clauses(self) -> list[tuple[str, str]]:
+        return dead_clauses(self.results) if self.has_seen_every_state else []
+
+    @property
+    def problems(self) -> list[str]:
+        return [
+            *(f"{it.model.name}: {problem}" for it in self.results for problem in it.problems),
+            *(
+                f"{module}.{action}: no small model ever takes this action"
+                for module, action in self.dead_actions
+            ),
+            *(
+                f"{place}: no small model reaches the condition of this clause of {name}"
+                for name, place in self.dead_clauses
+            ),
+        ]
+
+    @property
+    def code(self) -> ExitCode:
+        """Return the worst result. A difference outweighs a tool's error, and that a timeout."""
+        if self.not_checked:
+            return ExitCode.INTERRUPTED
+        codes = {result.code for result in self.results}
+        if self.dead_actions or self.dead_clauses:
+            codes.add(ExitCode.SHORT)
+        worst_first = (ExitCode.SHORT, ExitCode.FAULT, ExitCode.INCONCLUSIVE)
+        return next((code for code in worst_first if code in codes), ExitCode.OK)
 
 
-def _exit_code(results: list[ModelResult], dead: _Dead) -> int:
-    """Return the worst result. A difference is worse than a tool error, and that than a timeout."""
-    codes = {result.code for result in results}
-    if ExitCode.SHORT in codes or dead.lines():
-        return ExitCode.SHORT
-    for code in (ExitCode.FAULT, ExitCode.INCONCLUSIVE):
-        if code in codes:
-            return code
-    return ExitCode.OK
-
-
-def _report(scope: _Scope, results: list[ModelResult], dead: _Dead, code: int) -> dict[str, Any]:
-    ended = {result.model.name for result in results}
-    return {
-        "schema": "lychgate-check-1",
-        "exit_code": int(code),
-        **scope.tools.subject(scope.spec.root),
-        "models": [_result_json(result) for result in results],
-        "not_checked": [model.name for model in scope.chosen if model.name not in ended],
-        "left_out": [model.name for model in scope.left_out],
-        "searched_for_dead_actions": scope.finds_dead_actions,
-        "actions": [
-            {"module": module, "action": action, "generated": steps}
-            for (module, action), steps in merged_coverage(results).items()
-        ],
-        "dead_actions": [{"module": module, "action": action} for module, action in dead.actions],
-        "dead_clauses": [{"property": name, "place": place} for name, place in dead.clauses],
-    }
-
-
-def _result_json(result: ModelResult) -> dict[str, Any]:
-    return {
-        "name": result.model.name,
-        "class": result.model.time_class,
-        "expect": result.model.expect,
-        "verdict": result.verdict.said,
-        "detail": result.verdict.detail,
-        "distinct": result.verdict.distinct,
-        "generated": result.verdict.generated,
-        "depth": result.verdict.depth,
-        "trace_length": len(result.verdict.trace) or None,
-        "seconds": round(result.seconds, 2),
-        "problems": list(result.problems),
-        "conditions_reached": result.reach.shown if result.reach else [],
-        "conditions_not_judged": list(result.unjudged),
-        "trace": _trace_json(result) if result.model.main else None,
-    }
-
-
-def _trace_json(result: ModelResult) -> list[dict[str, Any]]:
-    """Return the counterexample, with values in TLA+ notation. The page of `./run` draws it."""
-    return [
-        {"action": state.action, "values": {name: render(it) for name, it in state.values.items()}}
-        for state in result.verdict.trace
-    ]
-
-
-def _print(results: list[ModelResult], dead: _Dead, reports: str | None) -> None:
+def _print(outcome: _Outcome) -> None:
+    """Print the verdicts, every problem, what they are about, and what was left out."""
+    results, problems = outcome.results, outcome.problems
     rows = [
         (
             result.model.name,
-            "as expected" if not result.problems else "UNEXPECTED",
+            "UNEXPECTED" if result.problems else "as expected",
             result.verdict.said,
             result.verdict.distinct,
-            result.verdict.depth,
-            len(result.verdict.trace) or None,
             f"{result.seconds:.1f}",
         )
         for result in results
     ]
-    print(table(("model", "", "TLC says", "distinct", "depth", "trace", "seconds"), rows))
-    print()
-    for result in results:
-        for problem in result.problems:
-            print(colour(f"{result.model.name}: {problem}", "bad"))
-    for line in dead.lines():
-        print(colour(line, "bad"))
+    print(table(("model", "", "TLC says", "states", "seconds"), rows), end="\n\n")
+    for problem in problems:
+        print(colour(problem, "bad"))
+    reaches = [result.reach for result in results if result.reach]
+    shown = {name for reach in reaches for name in reach.shown}
+    if vacuous := sorted({name for reach in reaches for name in reach.vacuous} - shown):
+        print(f"These properties could not fail in this run: {', '.join(vacuous)}.")
     if unjudged := sorted({name for result in results for name in result.unjudged}):
         print(
             "No condition could be read from these properties, so it is unknown whether they can "
             f"fail: {', '.join(unjudged)}."
         )
-    wrong = sum(bool(result.problems) for result in results) + len(dead.lines())
     states = sum(result.verdict.distinct or 0 for result in results)
-    summary = f"{counted(len(results), 'model')}, {states:,} distinct states: "
-    print(summary + (counted(wrong, "problem") if wrong else colour("all as expected", "good")))
-    if reports:
-        print(f"report: {Path(reports) / 'check.json'}")
+    verdict = counted(len(problems), "problem") if problems else colour("all as expected", "good")
+    print(f"{counted(len(results), 'model')}, {states:,} distinct states: {verdict}")
+    print(outcome.tools.subject_line(outcome.spec.root))
+    if outcome.not_checked:
+        print(
+            f"These models were not checked before the interrupt: {' '.join(outcome.not_checked)}"
+        )
+    print(f"Left out: {', and '.join(_left_out(outcome)) or 'nothing'}.")
 
 
-def _list(models: list[TlcModel], as_json: bool) -> int:
-    rows = [(m.name, m.time_class, m.expect, m.about) for m in models]
+def _left_out(outcome: _Outcome) -> list[str]:
+    parts = []
+    if count := len(outcome.left_out):
+        large = f"{counted(count, 'large model')} (lychgate check --large)"
+        other = f"{counted(count, 'other model')} (lychgate check --list)"
+        parts.append(large if outcome.is_whole else other)
+    if not outcome.has_seen_every_state:
+        parts.append("the search for actions and clauses that no model reaches")
+    return parts
+
+
+def _report(outcome: _Outcome) -> dict[str, Any]:
+    return {
+        "schema": "lychgate-check-2",
+        "exit_code": int(outcome.code),
+        **outcome.tools.subject(outcome.spec.root),
+        "models": [_result_json(result) for result in outcome.results],
+        "not_checked": outcome.not_checked,
+        "left_out": outcome.left_out,
+        "searched_for_dead_actions": outcome.has_seen_every_state,
+        "dead_actions": [{"module": home, "action": name} for home, name in outcome.dead_actions],
+        "dead_clauses": [{"property": name, "place": at} for name, at in outcome.dead_clauses],
+    }
+
+
+def _result_json(result: ModelResult) -> dict[str, Any]:
+    """Return the result of one model. The values of a counterexample are in TLA+ notation."""
+    return {
+        "name": result.model.name,
+        "large": result.model.is_large,
+        "expect": result.model.expect,
+        "verdict": result.verdict.said,
+        "detail": result.verdict.detail,
+        "distinct": result.verdict.distinct,
+        "seconds": round(result.seconds, 2),
+        "problems": result.problems,
+        "conditions_reached": result.reach.shown if result.reach else [],
+        "conditions_not_reached": result.reach.vacuous if result.reach else [],
+        "conditions_not_judged": result.unjudged,
+        "trace": [
+            {"action": it.action, "values": {name: render(it.values[name]) for name in it.values}}
+            for it in result.verdict.trace
+        ],
+        "loop_to": result.verdict.loop_to,
+    }
+
+
+def _list(models: Sequence[TlcModel], as_json: bool) -> int:
+    rows = [(it.name, "large" if it.is_large else "small", it.expect, it.about) for it in models]
     if as_json:
-        keys = ("name", "class", "expect", "about")
+        keys = ("name", "size", "expect", "about")
         print_json([dict(zip(keys, row, strict=True)) for row in rows])
     else:
-        print(table(("model", "class", "expected", "about"), rows))
+        print(table(("model", "size", "expected", "about"), rows))
     return ExitCode.OK
 
 
-def _print_trace(scope: _Scope, result: ModelResult, as_json: bool) -> int:
-    verdict = result.verdict
-    if as_json:
-        print_json({**trace_text.as_json(verdict), **scope.tools.subject(scope.spec.root)})
-        return result.code
-    if verdict.trace:
-        print(f"{result.model.name}: {verdict.said}, {len(verdict.trace)} states")
-        print(*trace_text.lines(verdict), sep="\n")
-    else:
-        detail = f" ({verdict.detail})" if verdict.detail else ""
-        print(f"{result.model.name}: {verdict.said}{detail}; no counterexample")
-    print(scope.subject_line)
-    return result.code
-
-
-def _write_page(args: argparse.Namespace, spec: Spec, result: ModelResult) -> None:
-    from lychgate_tools.page import from_tlc, output  # Only this option needs the simulator.
+def _show_trace(args: argparse.Namespace, spec: Spec, result: ModelResult) -> None:
+    from lychgate_tools.page import draw, from_tlc, output  # Only a trace needs the engine.
 
     if not result.verdict.trace:
-        print(f"There is no counterexample, so {args.page} was not written.", file=sys.stderr)
+        unwritten = f", so {args.page} was not written" if args.page else ""
+        print(f"There is no counterexample{unwritten}.", file=sys.stderr)
         return
     trace = from_tlc.trace_of(spec, result.model, result.verdict)
-    if args.spec:
-        trace = replace(trace, command=f"{trace.command} --spec {shlex.quote(args.spec)}")
-    output.write(trace, Path(args.page))
-
-
-def _record(scope: _Scope, results: list[ModelResult]) -> int:
-    """Record the numbers of each model that has its expected verdict, and report the others."""
-    good = [result for result in results if result.verdict.said == result.model.expect]
-    numbers = {result.model.name: measurements(result.model, result.verdict) for result in good}
-    manifests.record(scope.spec, numbers)
-    print(f"recorded {len(good)} of {counted(len(results), 'model')}")
-    print(scope.subject_line)
-    for result in results:
-        if result not in good:
-            print(colour(f"{result.model.name}: not recorded: {result.problems[0]}", "bad"))
-    vacuous = [(it.model.name, name) for it in good if it.reach for name in it.reach.vacuous]
-    for model, name in vacuous:
-        print(colour(f"{model}: {cannot_fail(name)}", "bad"))
-    return ExitCode.OK if len(good) == len(results) and not vacuous else ExitCode.SHORT
-
-
-def _write(path: Path, report: dict[str, Any]) -> None:
-    try:
-        path.write_text(json.dumps(report, indent=2) + "\n", encoding="utf-8")
-    except OSError as error:
-        raise UserError(f"cannot write {path}: {error.strerror}") from error
+    if args.page:
+        where = f" --spec {shlex.quote(args.spec)}" if args.spec else ""
+        output.write(replace(trace, command=trace.command + where), Path(args.page))
+    if not args.json:
+        output.say(draw.text(replace(trace, command=""), output.columns(), args.full) + "\n")

@@ -1,29 +1,33 @@
-"""Runs several models at once, and compares their results with the manifest."""
+"""Runs several models at once, and compares each result with what its configuration expects."""
 
 from __future__ import annotations
 
 import os
 import threading
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from concurrent.futures import FIRST_EXCEPTION, Future, ThreadPoolExecutor, wait
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from concurrent.futures import FIRST_EXCEPTION, ThreadPoolExecutor, wait
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from functools import cache
-from typing import TypeVar
+from pathlib import Path
 
 from lychgate_tools.check import conditions
 from lychgate_tools.check.conditions import Clause, Reach
-from lychgate_tools.check.manifest import MEASURED, TlcModel
-from lychgate_tools.check.spec_dir import Spec
+from lychgate_tools.check.spec_dir import Spec, TlcModel
 from lychgate_tools.check.spec_text import Source
 from lychgate_tools.tlc import cfg, sany
 from lychgate_tools.tlc.output import TlcVerdict
 from lychgate_tools.tlc.runner import Runner, TlcRun, TlcTask
 from lychgate_tools.ui import ExitCode, Progress, UserError
 
-Item = TypeVar("Item")
-Result = TypeVar("Result")
+# TLC waits this many minutes between two tables, so it prints only the last.
+_COUNT_STEPS = ("-coverage", "10000")
+_ERROR_CODES = {
+    "memory": ExitCode.FAULT,
+    "killed": ExitCode.FAULT,
+    "tool": ExitCode.FAULT,
+    "timeout": ExitCode.INCONCLUSIVE,
+}
 
 
 @dataclass(frozen=True)
@@ -37,104 +41,111 @@ class TlcLimits:
 
 @dataclass(frozen=True)
 class ModelResult:
-    """Holds the result of one model. It has no problems if it agrees with the manifest."""
+    """Holds the result of one model."""
 
     model: TlcModel
     verdict: TlcVerdict
-    seconds: float
-    problems: tuple[str, ...]
-    reach: Reach | None = None  # Only a model that holds has this.
-    unjudged: tuple[str, ...] = ()  # Nothing is known about the conditions of these properties.
+    seconds: float = 0.0
+    reach: Reach | None = None  # Only a complete search has this.
+
+    @property
+    def problems(self) -> list[str]:
+        """Return one sentence for each difference from what the configuration says."""
+        if self.verdict.said != self.model.expect:
+            detail = f" ({self.verdict.detail})" if self.verdict.detail else ""
+            return [f"expected {self.model.expect}, got {self.verdict.said}{detail}"]
+        return list(self._wrong_reach(self.reach)) if self.reach else []
+
+    def _wrong_reach(self, reach: Reach) -> Iterator[str]:
+        for name in reach.vacuous:
+            if name not in self.model.unreached:
+                yield (
+                    f"{name} cannot fail here, because the model never reaches its condition. If "
+                    f'that is meant, add "It never reaches the condition of {name}." to its header.'
+                )
+        if self.model.unreached.issuperset(cfg.parse(self.model.config).checked):
+            yield "none of its properties can fail, so it checks nothing"
+        for name in sorted(self.model.unreached.intersection(reach.shown)):
+            yield f"it reaches the condition of {name}, although its comment says that it does not"
+
+    @property
+    def unjudged(self) -> list[str]:
+        """Return the properties that hold, and of whose conditions nothing is known."""
+        if self.reach is None:
+            return []
+        known = self.reach.vacuous + self.reach.shown
+        return [name for name in cfg.parse(self.model.config).checked if name not in known]
 
     @property
     def code(self) -> ExitCode:
         if not self.problems:
             return ExitCode.OK
-        if self.verdict.outcome == "error":
-            return _ERROR_CODES.get(self.verdict.kind, ExitCode.SHORT)
-        return ExitCode.SHORT
+        return _ERROR_CODES.get(self.verdict.kind, ExitCode.SHORT)
 
 
-_SMALL_MAX = 50_000
-_START_IN_STATES = 3_000  # TLC visits about this many states in the time that it needs to start.
-# TLC waits this many minutes between two tables, so it prints only the last.
-_COUNT_STEPS = ("-coverage", "10000")
-_ERROR_CODES = {
-    "memory": ExitCode.FAULT,
-    "killed": ExitCode.FAULT,
-    "tool": ExitCode.FAULT,
-    "timeout": ExitCode.INCONCLUSIVE,
-}
-
-
-def default_jobs(time_class: str) -> int:
-    """Return how many models of a class run at once.
+def default_jobs(is_large: bool = False) -> int:
+    """Return how many models run at once.
 
     A small model waits for files for a tenth of its time, so we run one more than there are
     processors. We run at most four, and only one large model, because of the memory that they need.
     """
-    return min(4, 1 + (os.cpu_count() or 1)) if time_class == "quick" else 1
-
-
-def task_of(spec: Spec, modules: dict[str, str], model: TlcModel, limits: TlcLimits) -> TlcTask:
-    if model.module not in modules:
-        raise UserError(f"model {model.name} needs {model.module}.tla, which is not in {spec.root}")
-    config = spec.config(model.config)
-    wrong = cfg.parse(config).unsound(model.liveness)
-    if wrong:
-        raise UserError(f"model {model.name}: {wrong}", ExitCode.SHORT)
-    return TlcTask(
-        modules=modules,
-        root=model.module,
-        config=config,
-        liveness=model.liveness,
-        deadlock=model.deadlock,
-        small=(model.distinct or 0) < _SMALL_MAX,
-        memory=limits.memory,
-        timeout_s=limits.timeout_s,
-    )
+    return 1 if is_large else min(4, 1 + (os.cpu_count() or 1))
 
 
 def run_models(
     spec: Spec,
-    modules: dict[str, str],
     models: Sequence[TlcModel],
     runner: Runner,
     limits: TlcLimits,
     progress: Progress,
     count_steps: bool = False,
 ) -> list[ModelResult]:
-    """Run all models, and return the results in the order of the manifest.
+    """Run the models, and return their results in the same order.
 
     After an interrupt, return those that have ended. With `count_steps`, the results can be given
     to `dead_actions`.
     """
-    source = Source(modules)
-    tasks = {model.name: task_of(spec, modules, model, limits) for model in models}
-    states = _StateCount(models, progress)
+    states = _StateCount(len(models), progress)
     results: list[ModelResult] = []
-    parse = cache(lambda root: sany.parse(runner.tools, modules, root))
+    parsed: dict[tuple[Path, str], sany.Parsed] = {}
 
-    def one(model: TlcModel) -> None:
-        task = tasks[model.name]
-        if count_steps and _needs_counting(model, tasks, list(results)):
-            task = replace(task, extra=_COUNT_STEPS)
-        clauses: Sequence[Clause] = ()
-        if model.positive:
-            with suppress(UserError):  # TLC will say why the module does not parse.
-                clauses = conditions.clauses_of(task, parse(model.module))
+    def clauses_of(model: TlcModel, task: TlcTask) -> Sequence[Clause]:
+        key = model.path.parent, model.module
+        try:
+            if key not in parsed:
+                parsed[key] = sany.parse(runner.tools, task.modules, task.root)
+        except UserError:  # TLC will say why the module does not parse.
+            return ()
+        return conditions.clauses_of(task, parsed[key])
+
+    def check(model: TlcModel) -> ModelResult:
+        if stale := spec.stale_copy(model):
+            return ModelResult(model, TlcVerdict("error", kind="copy", detail=stale))
+        task = TlcTask(
+            modules=model.modules(),
+            root=model.module,
+            config=model.config,
+            small=not model.is_large,
+            memory=limits.memory,
+            timeout_s=limits.timeout_s,
+            extra=_COUNT_STEPS if count_steps and _needs_counting(model, list(results)) else (),
+        )
+        clauses = clauses_of(model, task) if model.holds else ()
         run, reach = _run_watching(runner, task, clauses, lambda n: states.partly(model, n))
-        states.done(model, run.verdict.distinct)
-        verdict = _named(run.verdict, source, model.module, cfg.parse(task.config).properties)
-        if not runner.is_stopped:
-            result = ModelResult(model, verdict, run.seconds, tuple(compare(model, verdict)))
-            results.append(_with_reach(result, reach, cfg.parse(task.config).checked))
+        verdict = _named(run.verdict, task)
+        return ModelResult(model, verdict, run.seconds, reach if verdict.outcome == "ok" else None)
 
-    # The largest models go first, so that no processor is idle at the end. But steps are
-    # cheaper to count in small models, so those go first when steps are counted.
-    ordered = sorted(models, key=_work, reverse=not count_steps)
+    def check_and_keep(model: TlcModel) -> None:
+        result = check(model)
+        states.done(model, result.verdict.distinct)
+        if not runner.is_stopped:
+            results.append(result)
+
+    # A module's own configuration is usually its largest, in which steps are slowest to count.
+    # Counterexamples are found quickly, so those models fill the gaps at the end.
+    ordered = sorted(models, key=lambda model: (not model.holds, model.name == model.module))
     with suppress(KeyboardInterrupt):
-        in_parallel(one, ordered, limits.jobs, runner, states.show)
+        _in_parallel(check_and_keep, ordered, limits.jobs, runner, states.show)
     return sorted(results, key=lambda result: models.index(result.model))
 
 
@@ -153,64 +164,36 @@ def _run_watching(
     return runner.run(task, on_progress), Reach()
 
 
-def _with_reach(result: ModelResult, reach: Reach, checked: Sequence[str]) -> ModelResult:
-    """Add a problem for each property that cannot fail. Only a complete search can tell."""
-    if not (result.model.positive and result.verdict.outcome == "ok"):
-        return result
-    problems = map(cannot_fail, reach.vacuous)
-    unjudged = tuple(name for name in checked if name not in reach.vacuous + reach.shown)
-    return replace(result, problems=(*result.problems, *problems), reach=reach, unjudged=unjudged)
-
-
-def cannot_fail(name: str) -> str:
-    return (
-        f"{name} cannot fail here, because the model never reaches its condition. Enlarge the "
-        "model, check the property in another one, or write it as Condition => Claim."
-    )
-
-
-def _needs_counting(
-    model: TlcModel, tasks: Mapping[str, TlcTask], earlier: Sequence[ModelResult]
-) -> bool:
+def _needs_counting(model: TlcModel, earlier: Sequence[ModelResult]) -> bool:
     """Return True if the steps of this model may show that one more action is taken.
 
-    Counting slows TLC down by more than half. It therefore ends for a module and its SPECIFICATION
-    once earlier models have taken all of their actions.
+    Counting slows TLC down by more than half. It therefore ends for a module once earlier models
+    have taken all of its actions. Rejected designs do not count, because they would hide an action
+    that only they take.
     """
-    if not (model.positive and model.coverage):
+    if not model.holds or model.module.endswith("Broken"):
         return False
-
-    def behaviour(of: TlcModel) -> tuple[str, str]:
-        return of.module, cfg.parse(tasks[of.name].config).behaviour
-
-    alike = (result for result in earlier if behaviour(result.model) == behaviour(model))
+    alike = (result for result in earlier if result.model.module == model.module)
     actions = {action for result in alike for action in result.verdict.coverage}
     return not actions or not actions.isdisjoint(dead_actions(earlier))
 
 
-def _work(model: TlcModel) -> int:
-    """Estimate the cost of a model in states, for the order of the runs and the progress line."""
-    return _START_IN_STATES + (model.distinct or 0)
-
-
-def in_parallel(
-    call: Callable[[Item], Result],
-    items: Iterable[Item],
+def _in_parallel(
+    call: Callable[[TlcModel], None],
+    models: Iterable[TlcModel],
     jobs: int,
     runner: Runner,
     tick: Callable[[], None],
-) -> list[Result]:
-    """Return `call(item)` for each item. After an exception, stop all runs of TLC and raise it."""
+) -> None:
+    """Call `call` for each model. After an exception, stop all runs of TLC and raise it."""
     pool = ThreadPoolExecutor(max_workers=jobs)
     try:
-        futures: list[Future[Result]] = [pool.submit(call, item) for item in items]
-        waiting = set(futures)
+        waiting = {pool.submit(call, model) for model in models}
         while waiting:
             done, waiting = wait(waiting, timeout=0.5, return_when=FIRST_EXCEPTION)
             for future in done:
                 future.result()
             tick()
-        return [future.result() for future in futures]
     except BaseException:
         runner.stop()
         raise
@@ -218,43 +201,14 @@ def in_parallel(
         pool.shutdown(wait=True, cancel_futures=True)
 
 
-def _named(verdict: TlcVerdict, source: Source, root: str, properties: Sequence[str]) -> TlcVerdict:
+def _named(verdict: TlcVerdict, task: TlcTask) -> TlcVerdict:
     """Put the name of the violated property into a verdict that has only its line number."""
     if verdict.outcome != "violates" or verdict.violated.isidentifier():
         return verdict
-    name = verdict.violated
-    name = source.property_at(name, root, properties) if name else " or ".join(properties)
-    return TlcVerdict(**{**vars(verdict), "violated": name})
-
-
-def compare(model: TlcModel, verdict: TlcVerdict) -> list[str]:
-    """Return one line for each difference between the verdict and the manifest."""
-    if verdict.said != model.expect:
-        detail = f" ({verdict.detail})" if verdict.detail else ""
-        return [f"expected {model.expect}, got {verdict.said}{detail}"]
-    if verdict.loop_to is not None:
-        return []  # TLC does not look for the shortest loop, so each version finds another one.
-    problems: list[str] = []
-    measured = measurements(model, verdict)
-    for key in MEASURED:
-        recorded = getattr(model, key)
-        if key not in measured:
-            continue
-        if recorded is None:
-            said = f"{key} is {measured[key]:,}, but the manifest has no number"
-            problems.append(f"{said}. Write it with `lychgate check --record {model.name}`")
-        elif recorded != measured[key]:
-            problems.append(f"{key} is {measured[key]:,}, but the manifest says {recorded:,}")
-    return problems
-
-
-def measurements(model: TlcModel, verdict: TlcVerdict) -> dict[str, int]:
-    """Return the size of the state graph if the model holds, or else the length of its trace."""
-    if verdict.outcome == "ok":
-        pairs = {"distinct": verdict.distinct, "depth": verdict.depth}
-    else:
-        pairs = {"trace_length": len(verdict.trace)}
-    return {key: value for key, value in pairs.items() if value is not None}
+    place, properties = verdict.violated, cfg.parse(task.config).properties
+    if not place:
+        return replace(verdict, violated=" or ".join(properties))
+    return replace(verdict, violated=Source(task.modules).property_at(place, task.root, properties))
 
 
 def dead_actions(results: Iterable[ModelResult]) -> list[tuple[str, str]]:
@@ -274,54 +228,37 @@ def dead_clauses(results: Iterable[ModelResult]) -> list[tuple[str, str]]:
 
 
 def merged_coverage(results: Iterable[ModelResult]) -> dict[tuple[str, str], int]:
-    """Count the steps of each action in all models that hold.
-
-    Rejected designs do not count, because they would hide an action that only they take.
-    """
+    """Add up the steps of each action, in all models in which they were counted."""
     taken: Counter[tuple[str, str]] = Counter()
     for result in results:
-        if result.model.positive and result.model.coverage:
-            taken.update(result.verdict.coverage)
+        taken.update(result.verdict.coverage)
     return dict(sorted(taken.items()))
 
 
 class _StateCount:
-    """This progress line shows the distinct states so far and the share that is done."""
+    """This progress line shows the distinct states so far, and the models that have ended."""
 
-    def __init__(self, models: Sequence[TlcModel], progress: Progress) -> None:
-        self._progress = progress
-        self._models = {model.name: model for model in models}
-        self._found = dict.fromkeys(self._models, 0)
-        self._running: dict[str, None] = {}
-        self._ended: set[str] = set()
+    def __init__(self, total: int, progress: Progress) -> None:
+        self._progress, self._total = progress, total
+        self._running: dict[str, int] = {}
+        self._ended: dict[str, int] = {}
         self._guard = threading.Lock()
 
     def partly(self, model: TlcModel, distinct: int) -> None:
         with self._guard:
-            self._running[model.name] = None
-            self._found[model.name] = distinct
+            self._running[model.name] = distinct
         self.show()
 
     def done(self, model: TlcModel, distinct: int | None) -> None:
         with self._guard:
             self._running.pop(model.name, None)
-            self._found[model.name] = distinct or 0
-            self._ended.add(model.name)
+            self._ended[model.name] = distinct or 0
         self.show()
-
-    def _share(self, name: str) -> float:
-        """Return the part of a model that is done, from 0 to 1."""
-        expected = self._models[name].distinct
-        if name in self._ended:
-            return 1.0
-        return min(self._found[name] / expected, 1.0) if expected else 0.0
 
     def show(self) -> None:
         with self._guard:
-            note = f"{len(self._ended)}/{len(self._models)} models"
+            note = f"{len(self._ended)}/{self._total} models"
             if self._running:
                 note += f", now {', '.join(self._running)}"
-            found = sum(self._found.values())
-            efforts = {name: _work(model) for name, model in self._models.items()}
-            over = sum(effort * self._share(name) for name, effort in efforts.items())
-        self._progress.update(found, note, over / sum(efforts.values()))
+            found = sum(self._ended.values()) + sum(self._running.values())
+        self._progress.update(found, note)

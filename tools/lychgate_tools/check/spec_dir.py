@@ -1,106 +1,180 @@
-"""Finds the TLA+ specification, and reads its files.
+r"""Finds the TLA+ specification and its models, and reads their files.
 
-A specification is a directory with modules, their configurations and a manifest.toml, or with one
-such folder for each subject, or with both. A folder reaches the modules of other folders through
-symbolic links, so that plain TLC runs there. A wheel and some copies turn these links into files.
+A *model* is a configuration (.cfg), and has the name of that file. Its module is the one in the
+same folder with whose name the configuration's name begins. Its first comment says what TLC must
+find, in one of these forms, and then why the model exists:
+
+    \* This model holds.
+    \* This model violates NoLoss.
+    \* This large model holds.
+
+A model that holds may be too small for some of its properties. Its comment must then say so:
+
+    \* It never reaches the condition of OneAtATime or TasksStayPut.
 """
 
 from __future__ import annotations
 
-import os
-from collections.abc import Iterable, Mapping
+import re
+from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from lychgate_tools.ui import ExitCode, UserError
+from lychgate_tools.check.spec_text import used_by
+from lychgate_tools.tlc import cfg
+from lychgate_tools.ui import ExitCode, UserError, nearest
 
-MANIFEST = "manifest.toml"
+_FIRST_COMMENT = re.compile(r"\s*(?:\\\*.*\n\s*)*")
+_EXPECTATION = re.compile(r"This (large )?model (holds|violates \w+)\.(.*)")
+_UNREACHED = re.compile(r"It never reaches the condition of ([\w, ]+)\.")
+
+
+@dataclass(frozen=True)
+class TlcModel:
+    """Holds a configuration, and what its first comment says."""
+
+    path: Path
+    module: str
+    config: str  # This is the text of the file.
+    expect: str  # This is "ok" or "violates NAME", as in `TlcVerdict.said`.
+    is_large: bool
+    about: str
+    unreached: frozenset[str]  # The model never reaches the conditions of these properties.
+
+    @property
+    def name(self) -> str:
+        return self.path.stem
+
+    @property
+    def holds(self) -> bool:
+        return self.expect == "ok"
+
+    def modules(self) -> dict[str, str]:
+        """Return the source of each module in the model's folder, where plain TLC would look."""
+        return {path.stem: read(path) for path in sorted(self.path.parent.glob("*.tla"))}
+
+
+def read_model(path: Path) -> TlcModel:
+    """Read a configuration. Raise `UserError` unless it has a module, a verdict and a property."""
+    config = read(path)
+    modules = [it.stem for it in path.parent.glob("*.tla") if path.stem.startswith(it.stem)]
+    if not modules:
+        raise UserError(
+            f"{path} belongs to no module. Begin its name with that of a module in its folder",
+            ExitCode.SHORT,
+        )
+    first_comment = _FIRST_COMMENT.match(config)
+    assert first_comment, "the pattern also matches an empty text"
+    comment = " ".join(first_comment[0].replace("\\*", " ").split())
+    expectation = _EXPECTATION.match(comment)
+    if expectation is None:
+        raise UserError(
+            f"{path} does not say what TLC must find. Begin it with the comment "
+            '"\\* This model holds." or "\\* This model violates NAME."',
+            ExitCode.SHORT,
+        )
+    is_large, verdict, about = expectation.groups()
+    if not cfg.parse(config).checked and verdict != "violates Deadlock":
+        raise UserError(
+            f"{path} checks nothing. Give it an INVARIANT or a PROPERTY", ExitCode.SHORT
+        )
+    unreached = re.findall(r"\w+", " ".join(_UNREACHED.findall(about)))
+    return TlcModel(
+        path=path,
+        module=max(modules, key=len),
+        config=config,
+        expect="ok" if verdict == "holds" else verdict,
+        is_large=bool(is_large),
+        about=_UNREACHED.sub("", about).strip(),
+        unreached=frozenset(unreached) - {"or"},
+    )
 
 
 @dataclass(frozen=True)
 class Spec:
-    """Holds a directory with modules and manifests, which lie in it or one level down."""
+    """Holds a directory with modules and configurations, which may lie in subfolders."""
 
     root: Path
 
-    def manifests(self) -> list[Path]:
-        """Return the files with the expected results, the one at the top first."""
-        return self._files(MANIFEST)
-
-    def paths(self) -> dict[str, Path]:
-        """Return the file of each module, by name. A file is preferred to a link to it."""
+    def configs(self) -> dict[str, Path]:
+        """Return the file of each model, by name. Raise `UserError` if two have the same name."""
         found: dict[str, Path] = {}
-        for path in sorted(self._files("*.tla"), key=Path.is_symlink):
-            found.setdefault(path.stem, path)
+        for path in self._files("*.cfg"):
+            if found.setdefault(path.stem, path) != path:
+                message = f"{found[path.stem]} and {path} have the same name. Rename one of them"
+                raise UserError(message, ExitCode.SHORT)
         return found
 
-    def modules(self) -> dict[str, str]:
-        """Return the source of each module, by name. Raise as `read_modules` does."""
-        return read_modules(self._files("*.tla"))
+    def model(self, name: str) -> TlcModel:
+        """Return one model. Raise `UserError` if there is none, or as `read_model` does."""
+        configs = self.configs()
+        if name not in configs:
+            hint = nearest(name, configs) or "; lychgate check --list shows them"
+            raise UserError(f"{self.root} has no model named {name!r}{hint}", ExitCode.USAGE)
+        return read_model(configs[name])
 
-    def config(self, name: str) -> str:
-        """Return the text of a configuration, given its path below the root."""
-        return read(self.root / name)
+    def models(self) -> list[TlcModel]:
+        """Return all models, those at the top first. Raise as `read_model` does."""
+        return [read_model(path) for path in self.configs().values()]
+
+    def paths(self) -> dict[str, Path]:
+        """Return the file of each module, by name. Of several copies, the top one counts."""
+        return {path.stem: path for path in reversed(self._files("*.tla"))}
+
+    def modules(self) -> dict[str, str]:
+        """Return the source of each module, by name."""
+        return {name: read(path) for name, path in self.paths().items()}
+
+    def stale_copy(self, model: TlcModel) -> str:
+        """Say which module of a model differs from its original, or return an empty string.
+
+        Somebody who has edited the original would be misled by a verdict about the copy.
+        """
+        sources, originals = model.modules(), self.paths()
+        for name in used_by(sources, model.module):
+            if sources[name] != read(originals[name]):
+                copy = model.path.with_name(f"{name}.tla")
+                return f"{copy} differs from {originals[name]}. Copy the right one over the other"
+        return ""
 
     def _files(self, pattern: str) -> list[Path]:
-        return [*sorted(self.root.glob(pattern)), *sorted(self.root.glob(f"*/{pattern}"))]
-
-
-def read_modules(paths: Iterable[Path]) -> dict[str, str]:
-    """Return the sources of these files, by module name.
-
-    Raise `UserError` if two files of one name differ. That happens when somebody edits one copy of
-    a shared module, and a verdict about the other copy would mislead them.
-    """
-    sources: dict[str, str] = {}
-    first: dict[str, Path] = {}
-    for path in paths:
-        source = read(path)
-        first.setdefault(path.stem, path)
-        if sources.setdefault(path.stem, source) != source:
-            raise UserError(
-                f"{first[path.stem]} and {path} differ, but a module can have only one text. "
-                "Copy the right file over the others of its name, or link them to it"
-            )
-    return sources
+        """Return the files that match, those at the top first, and none in a hidden folder."""
+        found = (path.relative_to(self.root) for path in self.root.rglob(pattern))
+        shown = [path for path in found if not any(part[0] == "." for part in path.parts)]
+        return [self.root / path for path in sorted(shown, key=lambda it: (len(it.parts), it))]
 
 
 def in_words(modules: Mapping[str, str]) -> dict[str, str]:
     """Return the same modules, with each identifier written as one word (see Words.tla)."""
-    if "Words" not in modules:  # This is somebody else's specification.
+    if "Words" not in modules:
         return dict(modules)
     return {**modules, "Identifiers": modules["Words"].replace("Words", "Identifiers", 1)}
 
 
 def locate(named: str | None = None) -> Spec:
-    """Return the specification that the user means. `named` is the value of --spec.
+    """Return the specification in front of the user. `named` is the value of --spec.
 
-    The first of these is taken: the directory that --spec or LYCHGATE_SPEC names; spec/ in the
-    current directory; the current directory itself; spec/ in a directory above it; our own.
-    Raise `UserError` if the directory that was found has no manifest.
+    That is the current directory if it has a module or a configuration, or else the nearest spec/
+    that has some. Only where there is none is it the one that came with this package.
     """
-    explicit = named or os.environ.get("LYCHGATE_SPEC")
-    if explicit:
-        spec = Spec(Path(explicit).absolute())
-        if not spec.manifests():
-            what = "--spec" if named else "LYCHGATE_SPEC"
-            raise UserError(f"{what} {explicit} has no {MANIFEST}", ExitCode.USAGE)
+    if named:
+        spec = Spec(Path(named).absolute())
+        if not spec.configs():
+            raise UserError(f"--spec {named} has no configuration (.cfg)", ExitCode.USAGE)
         return spec
     here = Path.cwd()
-    for directory in (here, *here.parents):
-        spec = Spec(directory / "spec")
-        if spec.paths():
-            if not spec.manifests():
-                raise UserError(
-                    f"{spec.root} has modules but no {MANIFEST}. "
-                    "Write one, or name another directory with --spec DIR",
-                    ExitCode.USAGE,
-                )
-            return spec
-        # Other programs have a manifest.toml as well, so a module must lie beside it.
-        if directory == here and any(any(it.parent.glob("*.tla")) for it in Spec(here).manifests()):
-            return Spec(here)
-    return own_spec()
+    if any(here.glob("*.tla")) or any(map(_is_for_tlc, here.glob("*.cfg"))):
+        return Spec(here)
+    nearby = (Spec(directory / "spec") for directory in (here, *here.parents))
+    return next((spec for spec in nearby if spec.paths()), None) or own_spec()
+
+
+def _is_for_tlc(path: Path) -> bool:
+    """Return False for a file such as setup.cfg, which belongs to another program."""
+    try:
+        return bool(cfg.parse(read(path)).behaviour)
+    except UserError:
+        return False
 
 
 def own_spec() -> Spec:

@@ -15,6 +15,7 @@ _NO_DEFINITION = re.compile(r"^(?:THEOREM|ASSUME|-{4}|={4})", re.M)
 _PLACE = re.compile(r"line (\d+), col \d+ to line \d+, col \d+ of module (\w+)")
 _EXTENDS = re.compile(r"^EXTENDS\s+([\w\s,]+?)$", re.M)
 _INSTANCE = re.compile(r"^\s*(\w+)(?:\([^)]*\))?\s*==\s*INSTANCE\s+(\w+)", re.M)
+_USED = re.compile(r"\b(?:EXTENDS|INSTANCE)\s+(\w+(?:\s*,\s*\w+)*)")
 _USE = re.compile(r"(?:(\w+)(?:\([^)]*\))?!)?(\w+)")
 
 
@@ -49,6 +50,18 @@ def read_module(source: str) -> Module:
     extends = tuple(re.findall(r"\w+", " ".join(_EXTENDS.findall(text))))
     instances = {match[1]: match[2] for match in _INSTANCE.finditer(text)}
     return Module(definitions, extends, instances)
+
+
+def used_by(modules: Mapping[str, str], root: str) -> list[str]:
+    """Return `root`, and each of these modules that it extends or instantiates, directly or not."""
+    found: list[str] = []
+    todo = [root]
+    while todo:
+        name = todo.pop()
+        if name in modules and name not in found:
+            found.append(name)
+            todo += re.findall(r"\w+", " ".join(_USED.findall(without_comments(modules[name]))))
+    return found
 
 
 class Source:

@@ -50,7 +50,7 @@ def of_cells(cells: Sequence[str]) -> tuple[Piece, ...]:
             is_joined = bool(pieces) and (pieces[-1].kind == "torn" or pieces[-1] == NULS)
             pieces.append(Piece("record" if is_whole and not is_joined else "damaged", cell[:-1]))
         elif cell not in ("0", "NUL"):
-            pieces.append(Piece("flag", f"complete: {cell[1:]}" if cell[:1] == "=" else cell))
+            pieces.append(Piece("flag", cell))
         elif pieces[-1:] != [NULS]:
             pieces.append(NULS)
     return tuple(pieces)

@@ -57,9 +57,12 @@ _ERRORS = ("TimeOut", "WriteFails", "FsyncFails", "CallFails")
 _DEATHS = ("KillInWrite", "Kill", "PowerCut")
 
 _VIOLATIONS = {
+    "TypeOK": "A variable has a value that the module does not allow.",
     "OneAtATime": "Two callers now work on the file at the same time.",
     "NoLoss": "Task {lost} has left the WAL, but a power cut may leave a file without its record.",
     "RemovalStays": "The removal is about to return, although its record may still be there.",
+    "TasksAreKept": "A task is now neither in a WAL nor a durable record, and nobody removed it.",
+    "RemovedStaysAway": "A record that was gone for good is back, although nobody added it.",
     "TasksStayPut": "A worker has taken the task of another worker that is still alive.",
     "LockIsTaken": "The lock stays taken for ever, so the next caller never gets it.",
     "TaskLeavesWal": "However long this goes on, the task never leaves the WAL.",
@@ -113,6 +116,9 @@ def steps(behaviour: Behaviour, module: str, violated: str = "") -> tuple[Step, 
     if violated:
         sentence = _VIOLATIONS.get(violated, "This state is the end of the counterexample.")
         sentence = sentence.format(lost=" and ".join(sorted(_at_risk(behaviour.states[-1]))))
+        ahead = {step for todo in behaviour.states[-1]["todo"].values() for step in todo}
+        for step in sorted(ahead - definitions.keys()):
+            sentence += f" No action is called `{step}`, so a caller would stop there for ever."
         found[-1] = replace(found[-1], violation=f"`{violated}` is violated. {sentence}")
     found[:start] = [replace(step, matters=False) for step in found[:start]]
     if _does_lock_file_matter(found, violated):

@@ -4,8 +4,8 @@ A rejected design is a configuration that replaces some definitions by those of 
 ends in "Broken". Each replacement is shown as a difference. Where both definitions list the steps
 of a program, that difference also tells where the trace lacks a step, or has one too many.
 
-A module with the variable `fs` of `FileSystem.tla` has files. For any other module, the sentence of
-a step says which variables change. `from_dead_letter.py` reads DeadLetter.tla.
+A module with the variable `fs` of `FileSystem.tla` has files. The sentence of a step says how the
+other variables change. `from_dead_letter.py` reads DeadLetter.tla.
 """
 
 from __future__ import annotations
@@ -19,22 +19,19 @@ from itertools import pairwise, product
 from operator import eq
 from typing import Any, NamedTuple
 
-from lychgate_tools.check.manifest import TlcModel
-from lychgate_tools.check.spec_dir import Spec
+from lychgate_tools.check.spec_dir import Spec, TlcModel
 from lychgate_tools.check.spec_text import Source
-from lychgate_tools.check.trace_text import differences
 from lychgate_tools.page import from_dead_letter, sources
 from lychgate_tools.page.disk import changed_names, files_of, focused
 from lychgate_tools.page.file_contents import of_cells
 from lychgate_tools.page.trace import Difference, Excerpt, File, Piece, Step, Trace, as_sentence
 from lychgate_tools.tlc import cfg
 from lychgate_tools.tlc.output import TlcVerdict
-from lychgate_tools.tlc.values import Fn, mapping, render
+from lychgate_tools.tlc.values import Fn, differences, mapping, render
 
 State = Mapping[str, Any]
 _Cells = tuple[str, ...]
 
-_CHANGES_MAX = 8
 _KNOWN = {
     "present": "is acknowledged",
     "absent": "must be absent from now on",
@@ -57,12 +54,12 @@ class _Replacement(NamedTuple):
 
 def trace_of(spec: Spec, model: TlcModel, verdict: TlcVerdict) -> Trace:
     """Return the trace of a verdict that has a counterexample."""
-    source = Source(spec.modules())
+    source = Source(model.modules())
     replacements = list(_replacements(spec, source, model))
     steps = []
     if model.module in ("DeadLetter", "DeadLetterBroken"):
         with suppress(*from_dead_letter.CHANGED_MODULE):  # It is then drawn like any other module.
-            steps = _dead_letter_steps(spec, source, verdict, replacements)
+            steps = _dead_letter_steps(spec, source, model, verdict, replacements)
     if not steps:
         steps = _steps(spec, source, model, verdict, replacements)
         for replacement in replacements:
@@ -74,12 +71,12 @@ def trace_of(spec: Spec, model: TlcModel, verdict: TlcVerdict) -> Trace:
         steps[-1] = replace(steps[-1], excerpts=(*steps[-1].excerpts, code))
     about = as_sentence(model.about)
     # A few models that fail show a limit of the correct design, and their descriptions say so.
-    is_broken = not model.positive and not re.match("A (known )?limit", about)
+    is_broken = not model.holds and not about.startswith("The design has a limit")
     found = f"TLC finds that {verdict.violated} is violated in {len(verdict.trace)} steps."
     return Trace(
         f"The counterexample of {model.name}",
         tuple(steps),
-        f"This model is meant to fail. {about}" if is_broken else "",
+        about if is_broken else "",
         found if is_broken else f"{about} {found}".strip(),
         f"lychgate check --trace {model.name}",
         tuple(it.code for it in replacements),
@@ -94,11 +91,15 @@ def _violation(verdict: TlcVerdict) -> str:
 
 
 def _dead_letter_steps(
-    spec: Spec, source: Source, verdict: TlcVerdict, replacements: Sequence[_Replacement]
+    spec: Spec,
+    source: Source,
+    model: TlcModel,
+    verdict: TlcVerdict,
+    replacements: Sequence[_Replacement],
 ) -> list[Step]:
     """Return the steps of DeadLetter.tla, each with its action or with the broken design."""
     states, actions = [it.values for it in verdict.trace], [it.action for it in verdict.trace[1:]]
-    behaviour, module = from_dead_letter.Behaviour(states, actions), spec.modules()["DeadLetter"]
+    behaviour, module = from_dead_letter.Behaviour(states, actions), model.modules()["DeadLetter"]
     steps = []
     for step in from_dead_letter.steps(behaviour, module, verdict.violated):
         code = tuple(it.code for it in replacements)
@@ -121,7 +122,7 @@ def _only_what_matters(steps: list[Step]) -> tuple[Step, ...]:
 
 
 def _replacements(spec: Spec, source: Source, model: TlcModel) -> Iterator[_Replacement]:
-    constants = " ".join(cfg.parse(spec.config(model.config)).names("CONSTANTS"))
+    constants = " ".join(cfg.parse(model.config).names("CONSTANTS"))
     for correct, broken in re.findall(r"(\w+) <- (\w+)", constants):
         old_home, new_home = (source.defining(model.module, it) for it in (correct, broken))
         if new_home is None or not new_home.endswith("Broken"):
@@ -196,14 +197,15 @@ def _steps(
     verdict: TlcVerdict,
     replacements: Sequence[_Replacement],
 ) -> list[Step]:
-    # A reader of a journal recovers first, so the live file alone does not tell what is lost.
-    is_judged = not model.module.startswith("Journal")
     first = verdict.trace[0].values
-    steps = [Step("", "Init", "This is the initial state.", _files(first, is_judged))]
+    sentence = "This is the initial state."
+    if len(verdict.trace) == 1:  # No step will show a value.
+        sentence += "".join(f" `{name}` is `{render(first[name])}`." for name in sorted(first))
+    steps = [Step("", "Init", sentence, _files(first))]
     for before, after in pairwise(verdict.trace):
         actor = _actor(before.values, after.values)
         sentence = _sentence(before.values, after.values)
-        step = Step(actor, after.action, sentence, _files(after.values, is_judged))
+        step = Step(actor, after.action, sentence, _files(after.values))
         code = _action(spec, source, model.module, after.action, replacements)
         is_replaced = any(after.action == it.correct for it in replacements)
         if is_replaced or (source.defining(model.module, after.action) or "").endswith("Broken"):
@@ -236,15 +238,14 @@ def _actor(before: State, after: State) -> str:
 
 
 def _sentence(before: State, after: State) -> str:
-    if "fs" not in after:
-        changes = [
+    """Say what a step has changed, apart from the files, which are drawn."""
+    if not (_has_files(after) and {"job", "known"} <= after.keys()):
+        return " ".join(
             f"`{name}{path}` becomes `{render(new)}`."
-            for name in sorted(after)
+            for name in sorted(after.keys() - {"fs"} if _has_files(after) else after)
             for path, _, new in differences(before[name], after[name])
-        ]
-        if len(changes) > _CHANGES_MAX:
-            changes[_CHANGES_MAX:] = ["Other values change as well."]
-        return " ".join(changes)
+        )
+    # The calls and the records tell the story of Lock.tla and DeadTasks.tla.
     sentences = [
         f"The call `{new}` begins." if new else f"The call `{old}` ends."
         for path, old, new in differences(before.get("job"), after.get("job"))
@@ -258,22 +259,38 @@ def _sentence(before: State, after: State) -> str:
 # --- the files --------------------------------------------------------------------------------
 
 
-def _files(state: State, is_judged: bool) -> tuple[File, ...]:
-    """Return the files that have a name, and those that are open although they have none."""
+def _has_files(state: State) -> bool:
     fs = state.get("fs")
-    if not isinstance(fs, Fn):
+    return isinstance(fs, Fn) and {"ino", "dir", "dirs", "fd", "lk"} <= set(fs)
+
+
+def _word(identifier: Any) -> str:
+    """Write an identifier of Identifiers.tla as one word, such as a< for <<"a", "<">>."""
+    if isinstance(identifier, tuple):
+        return "".join(map(_word, identifier))
+    return identifier if isinstance(identifier, str) else render(identifier)
+
+
+def _cells(content: Any) -> _Cells:
+    return tuple(map(_word, content))
+
+
+def _files(state: State) -> tuple[File, ...]:
+    """Return the files that have a name, and those that are open although they have none."""
+    if not _has_files(state):
         return ()
+    fs = state["fs"]
     inodes, names = mapping(state["fs"]["ino"]), _entries(fs["dir"])
-    descriptors = {fd: inode for fd, inode in mapping(state["fs"].get("fd", ())).items() if inode}
+    descriptors = {fd: inode for fd, inode in mapping(fs["fd"]).items() if inode}
     for inode in sorted(set(descriptors.values()) - set(names.values())):
         names[f"inode {inode}, which has no name"] = inode
     notes = {}
     for name, inode in names.items():
-        holders = [fd for fd in sorted(state["fs"].get("lk", ())) if descriptors.get(fd) == inode]
+        holders = [fd for fd in sorted(fs["lk"], key=render) if descriptors.get(fd) == inode]
         if holders:
             notes[name] = f"locked by {' and '.join(_owner(fd, state) for fd in holders)}"
-    cache = {name: inodes[inode]["mem"] for name, inode in names.items()}
-    left = ((files, is_judged and _is_bad(files, state)) for files in _crash_states(fs))
+    cache = {name: _cells(inodes[inode]["mem"]) for name, inode in names.items()}
+    left = ((files, _is_bad(files, state)) for files in _crash_states(fs))
     # The specification simplifies what the disk has of the lock file, so we do not show that.
     return tuple(
         replace(file, disk=()) if file.name == "lock" or file.name.endswith("no name") else file
@@ -281,20 +298,19 @@ def _files(state: State, is_judged: bool) -> tuple[File, ...]:
     )
 
 
-def _owner(fd: str, state: State) -> str:
+def _owner(fd: Any, state: State) -> str:
     """Name the workers that have a descriptor. Each has one, or one for each of its threads."""
     workers = [
-        worker
-        for worker, held in sorted(mapping(state.get("lock", ())).items())
+        _word(worker)
+        for worker, held in mapping(state.get("lock", ())).items()
         if fd == held or (isinstance(held, Fn) and fd in held.values())
     ]
-    return " and ".join(workers) or f"descriptor {fd}"
+    return " and ".join(workers) or f"descriptor {_word(fd)}"
 
 
 def _entries(directory: Any) -> dict[str, int]:
-    """Return the inode of each name. Some modules number their files."""
-    entries = mapping(directory).items()
-    return {name if isinstance(name, str) else f"file {name}": it for name, it in entries if it}
+    """Return the inode of each name."""
+    return {_word(name): inode for name, inode in mapping(directory).items() if inode}
 
 
 def _crash_states(fs: Any) -> Iterator[dict[str, _Cells]]:
@@ -302,7 +318,9 @@ def _crash_states(fs: Any) -> Iterator[dict[str, _Cells]]:
     inodes = mapping(fs["ino"])
     for directory in sorted(fs["dirs"], key=render):
         names = _entries(directory)
-        contents = [sorted({it[0] for it in inodes[inode]["disk"]}) for inode in names.values()]
+        contents = [
+            sorted({_cells(it[0]) for it in inodes[inode]["disk"]}) for inode in names.values()
+        ]
         for chosen in product(*contents):
             yield dict(zip(names, chosen, strict=True))
 

@@ -1,7 +1,4 @@
-"""Reads TLC's configurations (.cfg), and writes copies that check other properties.
-
-With some sections, TLC can miss a violation without a warning. `unsound` finds those.
-"""
+"""Reads TLC's configurations (.cfg), and writes copies that check other properties."""
 
 from __future__ import annotations
 
@@ -74,17 +71,11 @@ class Config:
             lines.append(f"{head}\n{text}")
         return "\n".join(lines) + "\n"
 
-    def without(self, *heads: str) -> Config:
-        return Config(tuple(section for section in self.sections if section[0] not in heads))
-
-    def unsound(self, liveness: bool) -> str:
-        """Return why TLC could miss a violation with this configuration, or an empty string."""
-        if not liveness:
-            return ""
-        for section in ("CONSTRAINTS", "ACTION_CONSTRAINTS", "SYMMETRY", "VIEW"):
-            if self.names(section):
-                return f"{section} with a liveness property can hide a violation"
-        return ""
+    @property
+    def hides_liveness(self) -> str:
+        """Return a section with which TLC can miss a violation of liveness, or an empty string."""
+        sections = ("CONSTRAINTS", "ACTION_CONSTRAINTS", "SYMMETRY", "VIEW")
+        return next((section for section in sections if self.names(section)), "")
 
 
 def constant(text: str, name: str) -> str:

@@ -8,7 +8,8 @@ out (`-dfid`). A run therefore passes only if all of this holds:
   * message 2193 says "Model checking completed. No error has been found.";
   * the final statistics say "0 states left on queue.";
   * no message has the severity of an error, and no line starts with "Error:";
-  * where the model has a liveness property, TLC set it up (2212) and finished it (2267).
+  * where TLC has set up a liveness property (2212), it has also finished it (2267), and no section
+    of the configuration can have hidden a violation.
 
 A violation counts only if the message and the exit code agree. Everything else is an error, whose
 kind tells the caller what to do, such as `parse`, `config`, `memory`, `killed` or `evaluation`.
@@ -21,6 +22,7 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
+from lychgate_tools.tlc.cfg import Config
 from lychgate_tools.tlc.values import Value, parse_state
 
 _START = re.compile(r"@!@!@STARTMSG (\d+):(\d+) @!@!@")
@@ -118,7 +120,7 @@ class TlcVerdict:
 
     @property
     def said(self) -> str:
-        """Return the verdict in the words of a manifest: `ok`, `violates NAME` or `error KIND`."""
+        """Return the verdict as `ok`, `violates NAME` or `error KIND`."""
         if self.outcome == "violates":
             return f"violates {self.violated}"
         return self.outcome if self.outcome == "ok" else f"error {self.kind}"
@@ -136,15 +138,8 @@ _MEMORY = (1001, 1002)
 _STACK = 1005
 
 
-def judge(
-    output: Output, code: int, stderr: str, liveness: bool | None, temporal: str = ""
-) -> TlcVerdict:
-    """Return the verdict of one run, which has ended with the exit code `code`.
-
-    `liveness` says whether TLC must have checked a temporal property, and None accepts both.
-    `temporal` is the name of the model's PROPERTY if it has only one. We need it because TLC does
-    not name a violated temporal property, and names a refinement only by its place in the source.
-    """
+def judge(output: Output, code: int, stderr: str, config: Config) -> TlcVerdict:
+    """Return the verdict of one run with this configuration, which has ended with `code`."""
     measured = _measure(output)
     failed = next((m for m in output.messages if m.code in _VIOLATIONS), None)
     errors = [m for m in output.messages if m.severity in (_ERROR, _BUG)]
@@ -158,17 +153,19 @@ def judge(
             )
         if output.first(2217) is None and failed.code not in (2107, 2108):
             return _error(measured, "verdict", f"TLC printed no counterexample for: {told}")
-        violated = _violated_name(kind, failed.text, temporal)
+        # TLC does not name a violated temporal property, and names a refinement only by its place.
+        only = config.properties[0] if len(config.properties) == 1 else ""
+        violated = _violated_name(kind, failed.text, only)
         return _with(measured, outcome="violates", violated=violated, detail=told)
     trouble = _trouble(output, code, stderr, errors)
     if trouble is not None:
         return _error(measured, *trouble)
     if strays:
         return _error(measured, "evaluation", strays[0])
-    return _passed(output, measured, liveness)
+    return _passed(output, measured, config)
 
 
-def _passed(output: Output, measured: TlcVerdict, liveness: bool | None) -> TlcVerdict:
+def _passed(output: Output, measured: TlcVerdict, config: Config) -> TlcVerdict:
     """Judge a run without errors, which passes only if TLC has also finished its search."""
     completed = output.first(2193)
     if completed is None or "No error has been found" not in completed.text:
@@ -177,12 +174,9 @@ def _passed(output: Output, measured: TlcVerdict, liveness: bool | None) -> TlcV
     if stats is None or not re.search(r"\b0 states left on queue", stats.text):
         return _error(measured, "unfinished", "states were left on the queue")
     temporal = output.first(2212) is not None
-    if liveness and not temporal:
-        return _error(measured, "liveness", "the model should check liveness, but TLC checked none")
-    if temporal and liveness is False:
-        return _error(
-            measured, "liveness", "TLC checked liveness. Write liveness = true in the manifest"
-        )
+    if temporal and config.hides_liveness:
+        detail = f"{config.hides_liveness} with a liveness property can hide a violation"
+        return _error(measured, "liveness", detail)
     if temporal and output.first(2267) is None:
         return _error(measured, "liveness", "TLC did not finish checking the temporal properties")
     return _with(measured, outcome="ok")

@@ -49,7 +49,6 @@ class TlcTask:
     modules: Mapping[str, str]  # This maps the name of each module to its source.
     root: str
     config: str
-    liveness: bool = False
     deadlock: bool = True  # This says whether a deadlock is an error.
     small: bool = True  # This says whether the model has fewer than about 50,000 states.
     memory: str = "1g"
@@ -99,7 +98,6 @@ class Runner:
     def run(self, task: TlcTask, on_progress: Callable[[int], None] | None = None) -> TlcRun:
         """Run a task until it ends, times out or is stopped. `on_progress` gets its state count."""
         assert task.root in task.modules, f"no module {task.root}"
-        assert not (task.liveness and "-dfid" in task.extra), "-dfid leaves liveness out"
         words = ["tlc2.TLC", "-tool", "-metadir", "states", "-fp", "0", "-workers", "1"]
         words += ["-checkpoint", "0", "-lncheck", "final", "-fpmem", "0.02"]
         words += [] if task.deadlock else ["-deadlock"]
@@ -122,9 +120,7 @@ class Runner:
         if timed_out:
             detail = f"TLC did not finish within {task.timeout_s:.0f} s"
             return TlcVerdict("error", kind="timeout", detail=detail)
-        properties = cfg.parse(task.config).properties
-        only = properties[0] if len(properties) == 1 else ""
-        return judge(output, code, stderr, task.liveness, only)
+        return judge(output, code, stderr, cfg.parse(task.config))
 
     @contextmanager
     def _java(self, task: TlcTask, program: Sequence[str]) -> Iterator[_Java]:

@@ -234,21 +234,16 @@ def _first_natural(pair: tuple[str, str]) -> tuple[tuple[int, int | str], ...]:
     return _natural(pair[0])
 
 
-def to_json(value: Any) -> Any:
-    """Convert a value for JSON.
-
-    A set becomes `{"set": […]}`, a record `{"record": {…}}`, any other function
-    `{"fn": [[key, value], …]}`, and a model value `{"model": name}`.
-    """
-    if isinstance(value, ModelValue):
-        return {"model": str(value)}
-    if isinstance(value, frozenset):
-        return {"set": [to_json(item) for item in sorted(value, key=lambda v: _natural(render(v)))]}
-    if isinstance(value, tuple):
-        return [to_json(item) for item in value]
-    if isinstance(value, Fn):
-        if all(type(key) is str for key in value):
-            return {"record": {key: to_json(value[key]) for key in value}}
-        pairs = sorted(value.items(), key=lambda pair: _natural(render(pair[0])))
-        return {"fn": [[to_json(key), to_json(item)] for key, item in pairs]}
-    return value
+def differences(old: Any, new: Any, path: str = "") -> Iterator[tuple[str, Any, Any]]:
+    """Yield the smallest parts in which two values differ, each with its path."""
+    if old == new and type(old) is type(new):
+        return
+    if isinstance(old, Fn) and isinstance(new, Fn) and set(old) == set(new):
+        for key in old:
+            step = f".{key}" if type(key) is str and key.isidentifier() else f"[{render(key)}]"
+            yield from differences(old[key], new[key], path + step)
+    elif isinstance(old, tuple) and isinstance(new, tuple) and len(old) == len(new):
+        for index, (left, right) in enumerate(zip(old, new, strict=True), start=1):
+            yield from differences(left, right, f"{path}[{index}]")
+    else:
+        yield path, old, new

@@ -1,1 +1,0 @@
-../../spec/file-system/FileSystem.tla

@@ -1,1 +1,0 @@
-../file-system/FileSystem.tla

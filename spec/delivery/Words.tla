@@ -1,1 +1,0 @@
-../file-system/Words.tla
