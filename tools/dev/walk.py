@@ -43,7 +43,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    jobs = args.jobs or default_jobs("quick")
+    jobs = args.jobs or default_jobs()
     report = harness.ask(
         "walk", walked=args.models, sampled=args.sample, examples=args.examples, jobs=jobs
     )
