@@ -28,6 +28,8 @@ WITHOUT_MACHINE = {
     "Handover": "the engine does not follow it step by step",
     "WalMoves": "it only adds a derived variable to Wal, whose own graphs are walked",
     "DeadTasksRefines": "it only compares two modules",
+    "Backend": "it is a contract, to which a test holds the judge of the conformance suite",
+    "DeadLetterRefines": "it only compares two modules",
     "DeadLetterInductive": "it is a part of a proof about DeadLetter, which has the steps",
     "DeadLetterThree": "it only adds symmetry to DeadLetter, which has the steps",
     "AtomicReplace": "it is an example for other people's specifications",
