@@ -11,7 +11,7 @@ from lychgate.queue.policy import Interval
 from lychgate.records import JSON, Undecodable
 
 RETRY_S = 1.0
-CLASS_TIME_LIMIT_S = 10.0
+TIME_LIMIT_S = 10.0
 MAX_RETRIES = {"function": 1, "coroutine": 1, "new": 1, "class": 3}
 
 

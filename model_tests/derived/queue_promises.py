@@ -16,9 +16,9 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from derived.queue_inputs import (
-    CLASS_TIME_LIMIT_S,
     DAMAGE,
     MAX_RETRIES,
+    TIME_LIMIT_S,
     WRITE_ONCE,
     Delay,
     delay_after,
@@ -47,10 +47,8 @@ if TYPE_CHECKING:
     from derived.queue_world import Node, World
 
 # These documented times are not imported, so that a test fails if the engine's constants change.
-HAND_OVER_S = 0.5
 LEAVE_S = 5.0
 CLEAN_UP_S = 1.0
-CANCEL_S = 5.0
 WATCH_S = 0.5
 ROUNDING_S = 0.01
 
@@ -131,7 +129,6 @@ class Promises:
         self._runs: dict[int, RunUnderWay] = {}  # The keys are the ids of the claims.
         self._tokens: Counter[str] = Counter()
         self._stalled: Counter[Node] = Counter()
-        self._handed_over_at = 0.0  # At this time, a worker last left its tasks to other workers.
 
     def check(self) -> None:
         """Check the guarantees at a moment when all threads wait."""
@@ -202,9 +199,7 @@ class Promises:
         since = max(task.due_at, now + (task.publish_at - self._scheduler.wall()))
         if world.storage.is_shared or world.storage.is_for_one_process:
             return since
-        if len(world.shifts) > 1:  # On disk, another worker may have adopted the task.
-            return math.inf
-        return max(since, self._handed_over_at, world.steady_at) + HAND_OVER_S + ROUNDING_S
+        return math.inf  # On disk, another process may still have the task.
 
     def _at_work(self, shift: Shift) -> int:
         return len(shift.runs) + self._stalled[shift.node]
@@ -244,7 +239,6 @@ class Promises:
             )
             assert is_idle or had_trouble, "until_idle has left a task that was due"
         assert had_trouble or not shift.claims, "run has returned, and a task is still claimed"
-        self._handed_over_at = max(now, world.trouble_ends_at)
 
     def refused(self, began_at: float) -> None:
         """Check that an enqueue which has raised QueueFull waited long enough for a full queue."""
@@ -281,9 +275,9 @@ class Promises:
         is_second = any(run.claim.task_id == claim.task_id for run in shift.runs)
         assert self._world.storage.has_leases or not is_second, "two copies run in one worker"
         name = _field(claim, "task")
-        limit = CLASS_TIME_LIMIT_S if name == "class" else self._world.limits.time_limit
+        limit = TIME_LIMIT_S if shift.node.is_coroutine(name) else None
         limit_at = self._scheduler.now + (limit or math.inf)
-        hangs_at = limit_at + CANCEL_S * shift.node.is_coroutine(name)
+        hangs_at = math.inf  # No worker gives up on a run.
         run = RunUnderWay(number, shift, claim, attempt, limit_at, hangs_at)
         shift.runs.append(run)
         self._runs[id(claim)] = run
@@ -314,7 +308,6 @@ class Promises:
 
     def killed(self) -> None:
         self.has_doubts = True
-        self._handed_over_at = max(self._handed_over_at, self._scheduler.now)
 
     def lost_power(self) -> None:
         self.waiting.clear()

@@ -24,13 +24,13 @@ from itertools import count
 from typing import Any, NamedTuple
 
 from derived.queue_inputs import (
-    CLASS_TIME_LIMIT_S,
     DAMAGE,
     ERRORS,
     MAX_RETRIES,
     REFUSED,
     RETRY_IN,
     RETRY_S,
+    TIME_LIMIT_S,
     WRITE_ONCE,
 )
 from derived.queue_promises import CLEAN_UP_S, ROUNDING_S, Promises, Shift, WatchedStore
@@ -38,7 +38,6 @@ from derived.queue_storages import LEASE_S, STORAGES, Injected, SqliteStorage
 from harness import events
 from harness.scheduler import EPOCH, Loop, Process, Scheduler, Shutdown, never, to_its_end
 from lychgate import Queue, aio
-from lychgate.aio.bridge import Bridge
 from lychgate.errors import ClosedError, ConfigError, DeadTasksLockTimeout, Refused, StorageError
 from lychgate.queue.errors import (
     NotRetriable,
@@ -372,7 +371,7 @@ class Node:
         self.backend: Any = world.storage.open(self.process)
         kind: Any = aio.Queue if is_async else Queue
         self.queue = kind(
-            world.storage.for_asyncio(self.backend, self.process) if is_async else self.backend,
+            self.backend,
             world.limits,
             registry=registry,
             around_run=self._around_run,
@@ -441,9 +440,6 @@ class Node:
 
         assert self.loop is not None
         self.may_cancel = True
-        if index is None and isinstance(self.queue._setup.backend, Bridge):
-            # A call of the backend is an asyncio task too, and fails if it is cancelled.
-            self.world.disturb(0)
         for shift in self.world.shifts:
             if shift.node is self and shift.stopped_at is not None:
                 # A cancellation may end the grace period at once.
@@ -518,7 +514,7 @@ class Node:
     async def fill(self) -> None:
         """Check that the queue stops a lone producer at the high-water mark."""
         world, first = self.world, len(self.world.history)
-        accepted = [await self.enqueue([Work()]) for _ in range(world.limits.high_water + 1)]
+        accepted = [await self.enqueue([Work()]) for _ in range((world.limits.high_water or 0) + 1)]
         has_worker = any(isinstance(it, events.Started) for it in world.history[first:])
         if world.promises.is_undisturbed() and not has_worker and self.calls_under_way == 1:
             assert not all(accepted), "a producer passes the high-water mark"
@@ -686,14 +682,17 @@ class Node:
         if name == "class":
 
             class Base(Task, abstract=True):
-                max_retries, retry_in, time_limit = MAX_RETRIES[name], RETRY_IN, CLASS_TIME_LIMIT_S
+                max_retries, retry_in = MAX_RETRIES[name], RETRY_IN
 
             class Derived(Base, name=name, registry=registry):
                 def run(self, label: str, script: list[str], value: object) -> None:
                     function(label, script, value)
 
             return Derived
-        declare = registry.task(name=name, max_retries=MAX_RETRIES[name], retry_in=RETRY_IN)
+        limit = TIME_LIMIT_S if self.is_coroutine(name) else None
+        declare = registry.task(
+            name=name, max_retries=MAX_RETRIES[name], retry_in=RETRY_IN, time_limit=limit
+        )
         task: Callable[..., object] = coroutine if self.is_coroutine(name) else function
         return declare(task)
 

@@ -52,7 +52,6 @@ LIMITS = st.builds(
     grace=st.sampled_from([1.0, 0.0, 5.0]),
     crashes_max=st.sampled_from([2, 3, 1]),
     unloadable_timeout=st.sampled_from([4.0, 0.0]),
-    time_limit=st.sampled_from([None, None, 2.0]),
     store_timeout=st.sampled_from([600.0, 600.0, 2.0]),
 )
 STEPS = ["succeed", *DURATIONS, "kill", "enqueue", "ignore cancellation", *ERRORS]
@@ -76,7 +75,6 @@ def traps(*calls: str) -> st.SearchStrategy[list[Trap]]:
     the store.
     """
     seams = [f"{at} {call}" for call in calls for at in ("after", "before", "inside", "inside")]
-    seams += ["inside read"] if "claim" in calls else []
     faults = st.sampled_from(["error", "error", "stall", *FAULTS])
     trap = st.builds(Trap, st.sampled_from(seams), st.integers(0, 23), faults, SECONDS)
     return st.lists(trap, max_size=2)
@@ -216,7 +214,7 @@ class QueueMachine(RuleBasedStateMachine):
         node.spawn(node.inspect)
         self.world.settle()
 
-    @precondition(lambda self: not self.world.shifts and self.world.limits.high_water < 10)
+    @precondition(lambda self: not self.world.shifts and self.world.limits.high_water == 3)
     @rule(who=WHO)
     def fill(self, who: int) -> None:
         node = self._node(who)
@@ -264,11 +262,16 @@ class QueueMachine(RuleBasedStateMachine):
         if scheduler.clock_error < world.highest_clock_error:
             world.set_clock(world.highest_clock_error - scheduler.clock_error)
         began = since = max(scheduler.now, world.trouble_ends_at)
+        began += 0 if world.storage.is_shared else 3.0  # A process may have a second copy.
         while scheduler.now < began or world.promises.stored or world.has_callers():
             busy_until = max(world.promises.last_work_at, world.promises.last_retry_due_at)
             if scheduler.now > max(since, busy_until) + QUIET_S:
                 break
             assert scheduler.now < began + 600, "the work never ends"
+            for node in () if world.storage.is_shared else world.nodes:
+                if node.shift is None and not node.is_closing and not node.calls_under_way:
+                    node.spawn(node.close)  # A process keeps its tasks until it ends.
+                    since = max(since, scheduler.now)
             # Starting a process may kill another. That must not interrupt a run, because some tasks
             # cannot count their crashes.
             would_kill = world.storage.is_for_one_process and any(it.runs for it in world.shifts)
@@ -303,7 +306,7 @@ class QueueMachine(RuleBasedStateMachine):
     def _go_on(self, then: float, traps: Sequence[Trap] = ()) -> None:
         """Set the traps, and let the threads run for as long as `then` says."""
         for trap in traps:
-            is_inside = "inside" in trap.seam and trap.seam != "inside read"
+            is_inside = "inside" in trap.seam
             steps = self.world.storage.seams_in_a_call if is_inside else 2
             if self.allows(trap.fault):
                 self.world.traps.append(replace(trap, skip=trap.skip % steps))

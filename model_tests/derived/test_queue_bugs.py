@@ -11,7 +11,6 @@ import pytest
 from derived.test_queue import quiet, search  # noqa: F401
 from derived.test_queue_stories import sweep
 from lychgate import aio
-from lychgate.aio.bridge import Bridge
 from lychgate.aio.queue import Coroutines
 from lychgate.queue import outcomes, policy, requeue, runner, worker
 from lychgate.queue.adapter import BackendStore, Held
@@ -129,15 +128,6 @@ BUGS = {
         "memory",
         "grace is too short",
     ),
-    "a stop counts as an attempt": Bug(
-        Worker,
-        "_give_back",
-        "deadline <= self._clock.elapsed()",
-        "True",
-        "stop_after_the_grace",
-        "memory",
-        "before its run has ended",
-    ),
     "a late thread stores its outcome": Bug(
         Worker,
         "_run",
@@ -167,15 +157,6 @@ BUGS = {
         "producer_worker_producer",
         "memory",
         "until_idle|without a reason",
-    ),
-    "no time limit": Bug(
-        Worker,
-        "run",
-        "self._check_time_limits()",
-        "pass",
-        "time_limit",
-        "memory",
-        "exceeds its time limit",
     ),
     "a suspect does not wait": Bug(
         Worker,
@@ -330,28 +311,6 @@ BUGS = {
     "a lost claim is not returned again": Bug(
         BackendStore, "claim", "self._held.get(slot) or ", "", "one_worker", "plain", STUCK
     ),
-    "a failed read forgets the task": Bug(
-        BackendStore,
-        "_hold",
-        "self._timetable.add_due(due.task_id, due.publish_at)",
-        "pass",
-        "every_outcome",
-        "disk",
-        STUCK,
-        "inside read",
-    ),
-    "a second copy runs beside the first": Bug(
-        BackendStore,
-        "_hold",
-        "held.claim.task_id == due.task_id",
-        "False",
-        "second_copy",
-        "disk",
-        "two copies run",
-    ),
-    "a child keeps the role of its parent": Bug(
-        BackendStore, "_call", "not self._backend_knows_role or ", "", "fork", "disk", STUCK
-    ),
     "a failed put is forgotten": Bug(
         BackendStore,
         "_add",
@@ -380,52 +339,6 @@ BUGS = {
         "plain",
         "two dead records",
         "inside finish",
-    ),
-    "a dead task is removed first": Bug(
-        BackendStore,
-        "retry_dead",
-        "        with self._choosing:",
-        "        self._backend.remove_dead_tasks(dict(successors))\n        with self._choosing:",
-        "operators",
-        "plain",
-        LOST,
-        "inside retry_dead",
-    ),
-    "a successor is not synced": Bug(
-        BackendStore,
-        "retry_dead",
-        'getattr(self._backend, "sync", lambda: None)()',
-        "pass",
-        "power_cut_after_a_retry",
-        "disk",
-        LOST,
-    ),
-    "a worker forgets its own tasks": Bug(
-        BackendStore,
-        "_change_role",
-        "[] if worker_id is None else",
-        "[] if True else",
-        "enqueue_at_the_start",
-        "disk",
-        STUCK,
-    ),
-    "a worker that leaves keeps its tasks": Bug(
-        BackendStore,
-        "leave",
-        "self._change_role(None)",
-        "pass",
-        "producer_worker_producer",
-        "disk",
-        STUCK,
-    ),
-    "a role changes during a call": Bug(
-        BackendStore,
-        "_change_role",
-        "not self._calls",
-        "True",
-        "enqueue_at_the_start",
-        "plain",
-        STUCK + "|" + RUNS_AGAIN,
     ),
     "a change during a tick is missed": Bug(
         Ticker,
@@ -531,15 +444,6 @@ BUGS = {
         "that are not due",
     ),
     # These are bugs of the asyncio layer.
-    "the bridge lacks a method": Bug(
-        Bridge,
-        "__init__",
-        "in _METHODS",
-        "in set(_METHODS) - {'sync'}",
-        "power_cut_after_a_retry",
-        "disk",
-        LOST,
-    ),
     "a cancelled run waits for the grace": Bug(
         aio.Queue, "run", "worker.end_grace()", "pass", "cancellation", "memory", "cancelled"
     ),
@@ -558,8 +462,8 @@ BUGS = {
     "a coroutine has no time limit": Bug(
         runner,
         "_within",
-        "None if seconds == math.inf else seconds",
-        "None",
+        "timeout(seconds)",
+        "timeout(None)",
         "time_limit",
         "memory",
         "not cancelled at its time limit",

@@ -88,9 +88,9 @@ def loop_that_ends(machine: QueueMachine) -> None:
             machine.cancel(0, None, then)
 
 
-@story(1, Limits(concurrency=2, time_limit=2.0, grace=0.5))
+@story(1, Limits(concurrency=2, grace=0.5))
 def time_limit(machine: QueueMachine) -> None:
-    enqueue(machine, "hang long succeed", 6.0)
+    enqueue(machine, "hang long succeed", 16.0)
 
 
 @story(1, Limits(concurrency=2, store_timeout=2.0, grace=1.0))
@@ -135,8 +135,9 @@ def producer_worker_producer(machine: QueueMachine) -> None:
 @story(0, Limits(concurrency=1))
 def lone_producer(machine: QueueMachine) -> None:
     enqueue(machine, "succeed", 0)
-    machine.wait(0.5)  # The next enqueue coincides with the tick that hands over the first task.
+    machine.wait(0.5)  # The next enqueue coincides with the tick that fsyncs the first task.
     enqueue(machine, "succeed", 6.0)
+    enqueue(machine, "succeed", 3.0)
 
 
 @story(0, Limits(concurrency=1))
@@ -271,9 +272,8 @@ EVERY_PASSAGE = [
     ("operators", "disk", "stall", ("before retry_dead",)),
     # The power fails when a dead task is removed, and only the task that replaces it is left.
     ("operators", "disk", "power cut", ("after retry_dead",)),
-    # The backend fails in a tick or in a read.
+    # The backend fails in a tick.
     ("lone_producer", "disk", "error", ("inside heartbeat",)),
-    ("every_outcome", "disk", "error", ("inside read",)),
 ]
 
 

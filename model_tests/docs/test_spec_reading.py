@@ -46,7 +46,6 @@ def _readers_of_history(root: str, steps: str) -> set[str]:
         ("DeadTasks", "DeadNext", set()),
         ("Delivery", "Next", {"Foreign", "DeleteSegment"}),
         ("DeliverySpec", "Next", set()),
-        ("Handover", "Next", set()),
         ("Queue", "Next", set()),
         ("Sql", "Next", {"MayPut", "RetryDead", "Done"}),
         ("Wal", "Next", {"Add"}),

@@ -159,7 +159,7 @@ class Store:
     def open(self) -> Store:
         """Open the store as a worker does, which adopts all orphans."""
         self._disk = Disk(self.path, fs=self.fs, **self._options)
-        self._disk.read_tasks([])
+        self._disk.pending_tasks()
         return self
 
     @property

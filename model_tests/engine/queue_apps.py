@@ -14,8 +14,8 @@ from lychgate import Disk, Limits, ManualClock, Memory, Queue, Registry, Sql, ai
 from lychgate.sql.options import driver_of
 from lychgate.sql.schema import apply
 
-KINDS = ("memory", "disk", "sqlite", "seven", "aio-disk", "aio-seven")
-"""`seven` is a backend with only the seven required methods. The `aio-` kinds use `aio.Queue`."""
+KINDS = ("memory", "disk", "sqlite", "seven", "aio-disk")
+"""`seven` is a backend with only the seven required methods. `aio-disk` uses `aio.Queue`."""
 
 PATIENCE_S = 60.0
 """Only a failing test waits this long."""
@@ -53,13 +53,8 @@ class App:
         """Open a queue. Its methods block, even if it is an `aio.Queue`."""
         backend, options = self.backend(), {"registry": self.tasks, **options}
         queue: Any
-        if self.kind == "aio-disk":
-            queue = _Blocking(aio.Queue(aio.Disk(backend), limits, **options), self._runner)
-        elif self.kind == "aio-seven":
-            methods = {name: _on_the_loop(method) for name, method in vars(backend).items()}
-            queue = _Blocking(
-                aio.Queue(SimpleNamespace(**methods), limits, **options), self._runner
-            )
+        if self.kind.startswith("aio-"):
+            queue = _Blocking(aio.Queue(backend, limits, **options), self._runner)
         else:
             queue = Queue(backend, limits, **options)
         self._stack.callback(queue.close)
@@ -68,14 +63,6 @@ class App:
     def dead(self) -> list[tuple[str, str]]:
         """Return the name and the error's class of each dead task."""
         return [(dead.task_class, dead.error_class) for dead in self.backend().list_dead_tasks()]
-
-
-def _on_the_loop(method: Callable[..., object]) -> Callable[..., object]:
-    async def call(*args: object) -> object:
-        await asyncio.sleep(0)
-        return method(*args)
-
-    return call
 
 
 class _Blocking:

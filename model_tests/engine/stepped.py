@@ -132,7 +132,7 @@ def _serve(link: socket.socket, path: Path, frequency: float) -> None:
     def open_disk() -> None:
         nonlocal disk
         disk = Disk(path, fsync_frequency=frequency, fs=fs)
-        disk.read_tasks([])
+        disk.pending_tasks()
 
     call: SteppedCall | None = None
     with link.makefile("rw", encoding="utf-8") as lines:

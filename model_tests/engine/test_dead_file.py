@@ -86,7 +86,7 @@ def test_a_torn_tail_is_cut_before_the_append(store: Store, torn: bytes) -> None
     store.add_dead("b")
     after = store.data_file().read_bytes()
     assert after.startswith(before) and after[len(before) :].count(b"\n") == 1
-    assert store.dead() == ["a", "b"] and store.stats()["dead_tails_truncated"] == 1
+    assert store.dead() == ["a", "b"]
 
 
 @pytest.mark.parametrize("torn", TORN, ids=len)
@@ -237,7 +237,7 @@ def test_an_orphan_temporary_file_is_not_read_and_never_reused(store: Store) -> 
     assert store.trace.count("CreateCopy") == 2
     assert os.fstat(orphan.fileno()).st_nlink == 0 and orphan.read() == seal(b"orphan") * 3
     orphan.close()
-    assert store.dead() == [] and store.stats()["dead_temporary_files_removed"] == 1
+    assert store.dead() == []
 
 
 def test_no_call_needs_memory_for_the_whole_file(store: Store) -> None:

@@ -32,7 +32,7 @@ def test_a_failed_fsync_is_healed_by_the_next_change(store: Store, step: str, th
     with pytest.raises(StorageError) as raised:
         store.add_dead("c") if step == "Fsync" else store.remove_dead("a")
     store.fs.arm(None)
-    assert raised.value.definite == (step == "FsyncCopy")
+    assert not raised.value.definite
     store.check_clean()
     assert not store.temporary_file().exists()
     visible = store.dead()
@@ -68,9 +68,8 @@ def test_a_failed_copy_leaves_no_temporary_file(store: Store) -> None:
     for name in "abc":
         store.add_dead(name)
     store.fs.arm(Fault(0, OSError(errno.ENOSPC, "full"), only="append"))
-    with pytest.raises(StorageError, match="free space") as raised:
+    with pytest.raises(StorageError, match="free space"):
         store.remove_dead("a")
-    assert raised.value.definite
     assert not store.temporary_file().exists()
     store.add_dead("d")
     assert not healed(store) and store.dead() == ["a", "b", "c", "d"]

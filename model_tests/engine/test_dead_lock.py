@@ -5,7 +5,6 @@ See requirements D13–D15, D19, D23, D24 and D32.
 
 from __future__ import annotations
 
-import asyncio
 import errno
 import threading
 from collections.abc import Callable, Iterator
@@ -16,7 +15,7 @@ from random import Random
 import pytest
 
 from engine.faults import Fault, Store, is_free, no_leak
-from lychgate import ClosedError, DeadTasksLockTimeout, Disk, StorageError, aio
+from lychgate import ClosedError, DeadTasksLockTimeout, Disk, StorageError
 from lychgate.core import lock
 from lychgate.core.fs import OpenMode
 from lychgate.disk.os_fs import OsFs
@@ -200,51 +199,6 @@ def test_several_objects_of_one_process(tmp_path: Path) -> None:
         store.close()
 
 
-def test_tasks_of_one_loop_share_one_object(tmp_path: Path) -> None:
-    """Concurrent asyncio tasks lose no record (D15, D31)."""
-
-    async def main() -> None:
-        async with await aio.Disk.open(tmp_path) as store:
-            await asyncio.gather(
-                *(store.add_dead_task(str(n), None, None, "Job", 1) for n in range(10)),
-                *(store.add_task(n) for n in range(10)),
-                store.list_dead_tasks(),
-                store.remove_dead_tasks(["x"]),
-                store.pending_tasks(),
-            )
-            dead = await store.list_dead_tasks()
-            assert sorted(found.task_id for found in dead) == sorted(map(str, range(10)))
-            assert len(await store.pending_tasks()) == 10
-
-    with no_leak():
-        asyncio.run(main())
-
-
-def test_cancelled_tasks_leave_the_store_to_the_others(tmp_path: Path) -> None:
-    """Wherever a task is cancelled, it releases only its own lock (D10, D15)."""
-
-    async def main() -> None:
-        async with await aio.Disk.open(tmp_path) as store:
-
-            async def add_dead(name: str) -> str:
-                await store.add_dead_task(name, None, None, "Job", 1)
-                return name
-
-            tasks = [asyncio.create_task(add_dead(str(n))) for n in range(20)]
-            for n, task in enumerate(tasks):
-                await asyncio.sleep(0)
-                if n % 2:
-                    task.cancel()
-            done = await asyncio.gather(*tasks, return_exceptions=True)
-            acknowledged = {name for name in done if isinstance(name, str)}
-            assert len(acknowledged) >= 10
-            dead = {found.task_id for found in await store.list_dead_tasks()}
-            assert acknowledged <= dead
-
-    with no_leak():
-        asyncio.run(main())
-
-
 def test_closing_twice_and_from_two_threads(tmp_path: Path) -> None:
     """`close` can be repeated, and every other call on a closed store is rejected (F2)."""
     with no_leak():
@@ -266,7 +220,7 @@ def test_closing_twice_and_from_two_threads(tmp_path: Path) -> None:
         for call in calls:
             with pytest.raises(ClosedError):
                 call()
-        assert store.stats() == {"dead_files_rewritten": 1}
+        assert store.stats() == {}
 
 
 # --- The lock file -------------------------------------------------------------------------------

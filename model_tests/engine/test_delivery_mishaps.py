@@ -5,7 +5,6 @@ See requirements L3, L6 and L16.
 
 from __future__ import annotations
 
-import asyncio
 import os
 import shutil
 from array import array
@@ -15,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from lychgate import DeliveryCorrupt, DeliveryQueue, Refused, Result, StorageError, aio
+from lychgate import DeliveryCorrupt, DeliveryQueue, Refused, Result, StorageError
 from lychgate.delivery.segments import LOCK, segment_name
 
 LIMITS: dict[str, Any] = {"payload_bytes_max": 100, "segment_bytes": 500, "segments_max": 4}
@@ -41,22 +40,6 @@ def test_a_buffer_is_measured_in_bytes(tmp_path: Path) -> None:
         queue.enqueue(memoryview(b"abcd")[::2])
         queue.enqueue(bytearray(b"ef"))
         assert payloads(queue) == [b"ac", b"ef"]
-
-
-def test_a_buffer_is_copied_before_the_coroutine_waits(tmp_path: Path) -> None:
-    """A caller may reuse its buffer after a time-out, and that must not change the item (L2)."""
-
-    async def main() -> bytes | None:
-        async with await aio.DeliveryQueue.open(tmp_path) as queue:
-            buffer = bytearray(b"first")
-            with queue._turn:
-                sending = asyncio.create_task(queue.enqueue(buffer))
-                await asyncio.sleep(0)
-                buffer[:] = b"other"
-            await sending
-            return (await queue.read(1)).payload
-
-    assert asyncio.run(main()) == b"first"
 
 
 @pytest.mark.parametrize("receipt", ["1", b"1", True, 1.0])

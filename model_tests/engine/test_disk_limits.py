@@ -5,7 +5,6 @@ See requirements D25, D30, D31 and F3.
 
 from __future__ import annotations
 
-import asyncio
 import errno
 import json
 import os
@@ -19,7 +18,7 @@ from typing import Any
 import pytest
 
 from engine.faults import Store, no_leak
-from lychgate import ClosedError, ConfigError, Disk, LychgateError, Refused, StorageError, aio
+from lychgate import ClosedError, ConfigError, Disk, LychgateError, Refused, StorageError
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 
@@ -210,28 +209,6 @@ def test_threads_that_race_with_a_close(tmp_path: Path) -> None:
                     store.remove_task(task_id)
 
 
-def test_an_open_that_is_cancelled_leaves_nothing(tmp_path: Path) -> None:
-    """This holds wherever the open is cancelled, and a later open succeeds (F2, D31)."""
-
-    async def main() -> None:
-        for yields in range(60):
-            task = asyncio.create_task(aio.Disk.open(tmp_path))
-            for _ in range(yields):
-                await asyncio.sleep(0)
-            task.cancel()
-            try:
-                await (await task).close()
-            except asyncio.CancelledError:
-                pass
-        async with await aio.Disk.open(tmp_path) as store:
-            await store.add_dead_task("a", None, None, "Job", 1)
-            assert len(await store.list_dead_tasks()) == 1
-            assert await store.stats() in ({}, {"dead_files_rewritten": 1})
-
-    with no_leak():
-        asyncio.run(main())
-
-
 # --- Real limits of the operating system ---------------------------------------------------------
 
 
@@ -270,7 +247,7 @@ def _fill(limit: int, soft: int, path: Path) -> None:
             store.add_dead_task(f"d{n}", "x" * 100, None, "Job", 1)
             dead.append(f"d{n}")
         except StorageError as error:
-            assert error.errno in (errno.EFBIG, errno.EMFILE) and error.definite
+            assert error.errno in (errno.EFBIG, errno.EMFILE)
             failed += 1
         try:
             store.remove_dead_tasks(["unknown"])

@@ -139,7 +139,11 @@ def test_all_threads_can_go_on_after_a_signal(tmp_path: Path, name: str) -> None
         assert len(finished) == 2, f"another thread hangs after an interrupt at place {place}"
     disk.close()
     with Disk(tmp_path) as again:
-        assert place > 20 and again.find_dead_task("a") and again.read_tasks(["a"])
+        assert (
+            place > 20
+            and again.find_dead_task("a")
+            and "a" in [task[0] for task in again.pending_tasks()]
+        )
 
 
 @pytest.mark.parametrize("name", ["add_task", "add_dead_task"])
@@ -163,7 +167,6 @@ LOG_CALLS: dict[str, Callable[[Disk], object]] = {
     "replace the task": lambda disk: disk.add_task(2, None, "own"),
     "remove another task": lambda disk: disk.remove_task("spare"),
     "adopt": lambda disk: disk.adopt_tasks(),
-    "hand over": lambda disk: disk.set_running(False),
     "sync": lambda disk: disk.sync(),
     "close": lambda disk: disk.close(),
 }

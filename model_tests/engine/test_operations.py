@@ -258,7 +258,6 @@ def test_a_million_waiting_tasks(
     size = name.stat().st_size
     found, peak = work("open", tmp_path)
     with Disk(tmp_path) as store:
-        store.set_running(False)
         before = written_bytes()
         store.add_task("one more")
         added = written_bytes() - before

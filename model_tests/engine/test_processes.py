@@ -88,11 +88,12 @@ def test_a_killed_holder_frees_the_lock_and_the_store_is_healed(tmp_path: Path, 
         add_dead(store, "a")
         with killed_at(tmp_path, lambda other: other.add_dead("b"), last):
             assert not is_free(tmp_path / "deferred-dead_tasks.lock")
+        before = (tmp_path / "deferred-dead_tasks-0").stat().st_ino
         add_dead(store, "c")
         written = STEPS.index(last) >= STEPS.index("Write")
         assert dead(store) == (["a", "b", "c"] if written else ["a", "c"])
-        healed = store.stats().get("dead_files_rewritten", 0)
-        assert healed == (2 if last in ("SetFlag", "Fsync") else 1)
+        is_healed = (tmp_path / "deferred-dead_tasks-0").stat().st_ino != before
+        assert is_healed == (last in ("SetFlag", "Fsync"))
 
 
 @pytest.mark.parametrize("last", ["CreateCopy", "Copy", "FsyncCopy", "Rename"])
@@ -190,7 +191,7 @@ def test_a_child_uses_the_object_of_its_parent(tmp_path: Path) -> None:
         before = own[0].read_bytes()
         assert succeeded(child(body), child(lambda: None))
         assert own[0].read_bytes() == before
-        assert [found[0] for found in store.pending_tasks()] == [mine]
+        assert [task for _, task, _ in store.pending_tasks()] == ["parent's", "child's"]
         add_dead(store, "c")
         assert dead(store) == ["a", "b", "c"]
     with Disk(tmp_path) as store:

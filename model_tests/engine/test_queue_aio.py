@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from engine.queue_apps import PATIENCE_S
-from lychgate import Limits, Memory, Registry, aio
+from lychgate import Disk, Limits, Memory, Nil, Registry, aio
 
 
 @pytest.mark.parametrize("is_cancelled", [True, False], ids=["run is cancelled", "the loop ends"])
@@ -82,7 +82,7 @@ def test_a_coroutine_runs_on_the_loop_while_a_function_blocks() -> None:
         released.set()
 
     async def main() -> None:
-        async with aio.Queue(aio.Nil(), registry=tasks) as queue:
+        async with aio.Queue(Nil(), registry=tasks) as queue:
             await queue.enqueue(blocks)
             await queue.enqueue(releases)
             await queue.run(until_idle=True)
@@ -100,7 +100,7 @@ def test_the_queue_needs_neither_an_idle_loop_nor_its_executor(tmp_path: Path) -
         loop = asyncio.get_running_loop()
         loop.set_default_executor(ThreadPoolExecutor(1))
         occupied = loop.run_in_executor(None, released.wait, PATIENCE_S)
-        async with aio.Queue(await aio.Disk.open(tmp_path), registry=tasks) as queue:
+        async with aio.Queue(Disk(tmp_path), registry=tasks) as queue:
             await queue.enqueue(release)
             run = asyncio.create_task(queue.run(until_idle=True))
             while not run.done():

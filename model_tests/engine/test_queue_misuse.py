@@ -8,13 +8,15 @@ import sys
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from engine.queue_apps import PATIENCE_S, App
-from lychgate import ConfigError, Disk, Limits, Memory, Queue, QueueClosed, QueueFull, Registry, aio
+from lychgate import ConfigError, Limits, Memory, Queue, QueueClosed, QueueFull, Registry, aio
 from lychgate.aio.queue import KEYED_CALLS_MAX
+from lychgate.backend import REQUIRED
 
 _PRELUDE = """
 import os, signal, sys
@@ -146,8 +148,8 @@ def test_a_full_queue_times_out_under_a_clock_that_stands_still(shell: App) -> N
         queue.enqueue(nothing)
 
 
-def test_the_blocking_queue_rejects_a_backend_with_coroutines(tmp_path: Path) -> None:
+@pytest.mark.parametrize("kind", [Queue, aio.Queue])
+def test_a_queue_rejects_a_backend_with_coroutines(kind: Any) -> None:
     """`enqueue` would otherwise return an id, and store nothing."""
-    with Disk(tmp_path) as disk, pytest.raises(ConfigError, match=r"aio\.Queue"):
-        backend: Any = aio.Disk(disk)
-        Queue(backend)
+    with pytest.raises(ConfigError, match="are coroutines"):
+        kind(SimpleNamespace(**dict.fromkeys(REQUIRED, asyncio.sleep)))

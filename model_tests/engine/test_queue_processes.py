@@ -90,7 +90,7 @@ def enqueued():
             yield TASKS[order],
 
 async def main():
-    async with aio.Queue(await aio.Disk.open(path / "store"), limits) as queue:
+    async with aio.Queue(Disk(path / "store"), limits) as queue:
         for target, *args in enqueued():
             say("added", await queue.enqueue(target, *args))
         if "web" in orders:
@@ -157,24 +157,18 @@ def dead(path: Path) -> list[tuple[str, str]]:
         return [(task.task_class, task.error_class) for task in store.list_dead_tasks()]
 
 
-@pytest.mark.parametrize("is_killed", [False, True])
-def test_a_web_process_and_a_worker(kind: str, tmp_path: Path, is_killed: bool) -> None:
-    """A running worker gets the tasks of a web process that is idle or has been killed.
-
-    See requirements U10, W15 and U18.
-    """
+def test_a_web_process_and_a_worker(kind: str, tmp_path: Path) -> None:
+    """A running worker gets the tasks of a web process that has been killed (U10, W15)."""
     with (
         worker(kind, tmp_path, "mark1", "forever") as runs,
         worker(kind, tmp_path, "mark3", "web") as web,
     ):
         read_until(web, "enqueued")
-        if is_killed:
-            web.kill()
+        web.kill()
         end = time.monotonic() + 60
         while len(ran(tmp_path)) < 4 and time.monotonic() < end:
             time.sleep(0.05)
         assert sorted(ran(tmp_path)) == ["0", "0", "1", "2"] and runs.poll() is None
-        assert is_killed or web.poll() is None
 
 
 def test_sigterm_lets_running_tasks_end(kind: str, tmp_path: Path) -> None:
@@ -310,7 +304,7 @@ def test_signals_belong_to_the_program(tmp_path: Path) -> None:
     end = registry.task(name="end")(lambda: signal.raise_signal(signal.SIGTERM))
 
     async def serve() -> None:
-        async with aio.Queue(await aio.Disk.open(tmp_path), registry=registry) as queue:
+        async with aio.Queue(Disk(tmp_path), registry=registry) as queue:
             for _ in range(2):  # A queue that had stopped could not run again.
                 await queue.enqueue(end)
                 await queue.run(until_idle=True)

@@ -34,7 +34,7 @@ from lychgate import (
     Refused,
     Registry,
     StoreUnavailable,
-    TimeLimitExceeded,
+    Task,
     current,
 )
 from lychgate.records import JSON
@@ -244,9 +244,6 @@ def test_a_queue_runs_once_at_a_time_and_closes_its_backend_once() -> None:
 def test_a_backend_that_a_queue_cannot_use_is_rejected(app: App) -> None:
     """The message says what the backend lacks (D2)."""
     backend = app.backend()
-    backend.pending_scope = "due_unclaimed"
-    with pytest.raises(ConfigError, match="as_store"):
-        Queue(backend)
     del backend.add_dead_task
     with pytest.raises(ConfigError, match="lacks .*add_dead_task"):
         Queue(backend)
@@ -297,36 +294,33 @@ def test_the_hook_surrounds_each_run_in_a_fresh_context(app: App) -> None:
 
 
 def test_a_coroutine_is_cancelled_at_its_own_time_limit(app: App) -> None:
-    """The worker goes on, and a task's own TimeoutError keeps its class (U9)."""
+    """The worker goes on, and a task's own TimeoutError keeps its class (U21)."""
 
     @app.tasks.task(name="slow", max_retries=0, time_limit=0.01)
     async def slow() -> None:
         await asyncio.sleep(PATIENCE_S)
 
-    @app.tasks.task(name="impatient", max_retries=0)
+    @app.tasks.task(name="impatient", max_retries=0, time_limit=PATIENCE_S)
     async def impatient() -> None:
         raise TimeoutError
 
-    queue = app.queue(Limits(1, time_limit=2 * PATIENCE_S))
+    queue = app.queue(ONE)
     queue.enqueue(slow)
     queue.enqueue(impatient)
     queue.run(until_idle=True)
     assert app.dead() == [("slow", "lychgate.TimeLimitExceeded"), ("impatient", "TimeoutError")]
 
 
-@pytest.mark.parametrize("app", ["sqlite", "aio-disk"], indirect=True)
-def test_a_thread_that_exceeds_its_time_limit_ends_the_worker(app: App) -> None:
-    """Python cannot end the thread, so the run counts as failed and `run` raises (U9)."""
-    released = threading.Event()
-    hang = app.tasks.task(name="hang", max_retries=0)(lambda: released.wait(PATIENCE_S))
-    queue = app.queue(Limits(time_limit=0.01, grace=0))
-    queue.enqueue(hang)
-    try:
-        with pytest.raises(TimeLimitExceeded, match=r"\(hang\) has run for more than 0.01 s"):
-            queue.run()
-    finally:
-        released.set()
-    assert app.dead() == [("hang", "lychgate.TimeLimitExceeded")]
+def test_a_plain_function_cannot_have_a_time_limit() -> None:
+    """Python cannot end its thread, so the limit would be a false promise (U21)."""
+    with pytest.raises(ConfigError, match="cannot end a thread"):
+        Registry().task(time_limit=1)(lambda: None)
+    with pytest.raises(ConfigError, match="cannot end a thread"):
+
+        class Upload(Task, registry=Registry()):
+            time_limit = 1
+
+            def run(self) -> None: ...
 
 
 @pytest.mark.parametrize("app", ["memory"], indirect=True)
@@ -365,25 +359,6 @@ def test_a_task_with_a_chosen_id_has_an_age(app: App) -> None:
     app.backend().add_task(JOB, None, "order-7")
     depth = app.queue().depth()
     assert depth[:2] == (1, 1) and 0 <= depth.oldest_s < 3600
-
-
-@pytest.mark.parametrize("app", ["disk"], indirect=True)
-def test_a_worker_on_disk_adopts_the_oldest_log_and_leaves_the_others(app: App) -> None:
-    """A second worker, which starts during the first run, gets the other two logs (W15)."""
-    ran: list[object] = []
-
-    @app.tasks.task
-    def work(number: int) -> None:
-        ran.append(number)
-        if number == 0:
-            app.queue(ONE).run(until_idle=True)
-            ran.append("the second worker is idle")
-
-    for number in range(3):
-        with app.queue() as producer:
-            producer.enqueue(work, number)
-    app.queue(ONE).run(until_idle=True)
-    assert ran == [0, 1, 2, "the second worker is idle"]
 
 
 @pytest.mark.parametrize("caller", ["a task", "a signal handler"])

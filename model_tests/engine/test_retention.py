@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import asyncio
 import errno
 import math
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -13,7 +13,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from engine.faults import Fault, Store
-from lychgate import ConfigError, Disk, Queue, aio, configure
+from lychgate import ConfigError, Disk, Queue, configure
 from lychgate.core.lines import seal
 from lychgate.disk.format import dead_line, failed_at, parse_dead
 from lychgate.records import JSON, DeadTask
@@ -168,19 +168,12 @@ def test_an_invalid_period_is_rejected(tmp_path: Path, period: object) -> None:
 
 
 def test_configure_accepts_the_period(tmp_path: Path) -> None:
-    """Both `configure` and `aio.configure` accept the option (D5, D35)."""
-    with configure("disk", path=tmp_path / "s", dead_tasks_retention_period=0.001) as disk:
+    """`configure` passes the option on (D5, D35)."""
+    with configure("disk", path=tmp_path / "s", dead_tasks_retention_period=1e-9) as disk:
         assert isinstance(disk, Disk)
         disk.add_dead_task("a", None, "no", "T", 1)
-
-    async def under_asyncio() -> dict[str, int]:
-        options = {"path": tmp_path / "s", "dead_tasks_retention_period": 1e-9}
-        disk = await aio.configure("disk", **options)
-        await disk.tick(START + 1e9)
-        await disk.close()
-        return await disk.stats()
-
-    assert asyncio.run(under_asyncio())["dead_tasks_expired"] == 1
+        disk.tick(time.time() + 1e9)
+        assert disk.stats()["dead_tasks_expired"] == 1
 
 
 def test_a_queue_triggers_sweeps(tmp_path: Path) -> None:

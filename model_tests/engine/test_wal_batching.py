@@ -88,7 +88,7 @@ def test_any_call_past_due_does_the_fsync(tmp_path: Path, call: str) -> None:
     else:
         with pytest.raises(StorageError, match="may or may not"):
             store.remove("unknown")
-    assert store.trace == ["Fsync"]
+    assert store.trace[-1] == "Fsync"
     store.remove("unknown")
     assert "FsyncCopy" in store.trace
     calls[call]()

@@ -28,7 +28,7 @@ def test_a_file_comes_with_the_first_task_and_goes_with_the_last(store: Store) -
     two = store.add(2)
     store.remove(one)
     store.remove(two)
-    assert store.pending() == [] and store.trace == []
+    assert store.pending() == [] and store.trace == ["ListLogs"]
     (path,) = store.wal_files()
     assert path.read_bytes().count(b"\n") == 4
     store.close()
@@ -57,7 +57,7 @@ def test_an_unknown_id_changes_nothing(store: Store) -> None:
     after = store.wal_files()[0].read_bytes()
     store.remove(one)
     assert store.wal_files()[0].read_bytes() == after
-    assert store.stats() == {"dead_files_rewritten": 1}
+    assert store.stats() == {}
 
 
 def test_a_retry_under_the_same_id_replaces(store: Store) -> None:

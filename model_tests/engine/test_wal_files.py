@@ -119,7 +119,7 @@ def test_damaged_lines_are_skipped_and_counted(tmp_path: Path, junk: bytes, plac
     lines.insert(place, junk)
     write(tmp_path, 1, *lines)
     store = start(tmp_path)
-    assert store.pending() == ["a", "b"] and store.stats()["wal_lines_skipped"] == 1
+    assert store.stats()["wal_lines_skipped"] == 1 and store.pending() == ["a", "b"]
     store.kill()
 
 

@@ -25,7 +25,6 @@ WITHOUT_MACHINE = {
     "MCDeadTasks": _DETAIL,
     "OneTask": "it judges the histories of the queue's machine, and is not walked",
     "Queue": "it refines OneTask, which judges the histories of the queue",
-    "Handover": "the engine does not follow it step by step",
     "WalMoves": "it only adds a derived variable to Wal, whose own graphs are walked",
     "DeadTasksRefines": "it only compares two modules",
     "Backend": "it is a contract, to which a test holds the judge of the conformance suite",

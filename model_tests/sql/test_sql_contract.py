@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 import time
 from typing import Any
 
 import pytest
 
-from lychgate import ClosedError, ConfigError, Refused, Sql, Undecodable, aio, configure
+from lychgate import ClosedError, ConfigError, Refused, Sql, Undecodable, configure
 from sql.conftest import MakeSql
 from sql.database import ask
 
@@ -249,24 +248,3 @@ def test_configure_opens_the_sql_backend(url: str) -> None:
             configure("sql", **{"url": url, **options})
     with pytest.raises(ConfigError):
         configure("sql")
-
-
-def test_coroutines(url: str) -> None:
-    """`aio.Sql` offers the same methods as coroutines (D2)."""
-
-    async def main() -> None:
-        async with await aio.Sql.open(url) as worker, await aio.Sql.open(url) as other:
-            task_id = await worker.add_task("t")
-            await asyncio.gather(*(worker.add_task(n, 1.0) for n in range(20)))
-            await worker.remove_task(task_id)
-            claimed = await other.pending_tasks()
-            assert sorted(str(task) for _, task, _ in claimed) == sorted(map(str, range(20)))
-            await other.add_dead_task(claimed[0][0], 1, None, "", 1)
-            assert len(await worker.list_dead_tasks()) == 1
-            assert await worker.find_dead_task(claimed[0][0]) is not None
-            assert await worker.remove_dead_tasks([claimed[0][0]]) == 1
-            assert await worker.tick(0.0) is not None
-            await worker.sync()
-            assert (await worker.stats())["connections"] >= 1
-
-    asyncio.run(main())

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 import threading
 import time
 
 import pytest
 
-from lychgate import Queue, Registry, Sql, aio
+from lychgate import Queue, Registry, Sql
+from lychgate.clock import SystemClock
 from sql.conftest import MakeSql
 from sql.database import ask, owners
 
@@ -66,13 +66,14 @@ def test_depth_and_backlog(url: str, make: MakeSql) -> None:
     The backlog includes running tasks, but not those that are due later (U5).
     """
     with Sql(url) as web:
-        assert web.depth() == (0, 0, None) and web.backlog(10) == 0
+        store = web.as_store(SystemClock())
+        assert web.depth() == (0, 0, None) and store.backlog(10) == 0
         for publish_at in (None, 1.0, 2.0, 4e9):
             web.add_task("task", publish_at)
         make(batch_size=1).pending_tasks()
         waiting, due, oldest = web.depth()
         assert (waiting, due) == (4, 3) and oldest is not None and oldest > 1e9
-        assert (web.backlog(10), web.backlog(2)) == (3, 2)
+        assert (store.backlog(10), store.backlog(2)) == (3, 2)
         make().pending_tasks()
         assert web.depth() == (4, 3, None), "a task that runs does not wait"
 
@@ -105,23 +106,3 @@ def test_what_is_due_by_the_callers_clock_is_due_at_once(
     worker.add_task("again", worker._clock.now(), again)
     new = worker.add_task("new", worker._clock.now())
     assert {it[0] for it in worker.pending_tasks()} == {again, new}
-
-
-def test_cancelled_opens_leave_nothing(sqlite_url: str) -> None:
-    """However late the call is cancelled, it leaves no worker row and no connection (Q6)."""
-    opened: list[Sql] = []
-
-    async def cancel_some() -> None:
-        for number in range(12):
-            opening = asyncio.create_task(aio.Sql.open(sqlite_url))
-            await asyncio.sleep(number / 1000)
-            opening.cancel()
-            try:
-                opened.append((await opening).blocking)
-            except asyncio.CancelledError:
-                pass
-
-    asyncio.run(cancel_some())
-    for it in opened:
-        it.close()
-    assert _workers(sqlite_url) == 0

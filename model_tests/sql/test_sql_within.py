@@ -128,7 +128,7 @@ def test_under_asyncio(shop: str) -> None:
     """
 
     async def enqueue() -> None:
-        async with aio.Queue(await aio.Sql.open(shop), registry=TASKS) as queue:
+        async with aio.Queue(Sql(shop), registry=TASKS) as queue:
             with closing(connect(shop)) as own:
                 await queue.options(transaction=own).enqueue(mail, 1)
                 own.commit()

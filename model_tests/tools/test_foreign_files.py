@@ -134,11 +134,9 @@ def test_a_single_foreign_file_is_reported_and_stops_no_task(
     [(name, data)] = files.items()
     with directory_with(files) as path:
         with Disk(path) as producer:
-            producer.set_running(False)
             task_id = producer.add_task(1)
         caplog.clear()
         with Disk(path) as worker:
-            worker.set_running(True)
             assert [task[0] for task in worker.adopt_tasks()] == [task_id]
             assert worker.adopt_tasks() == [] and worker.depth().waiting == 1
             assert worker.stats()["foreign_files"] == 1

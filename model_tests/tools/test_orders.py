@@ -1,4 +1,4 @@
-"""A web shop takes orders while its processes are restarted and killed (U10, U12, W15).
+"""A web shop takes orders while its processes are restarted and killed (U10, U12).
 
 A customer places one order after another. Meanwhile workers and web processes are stopped and
 killed in turn. A second release of the shop takes over, with a new task that the old workers do not
@@ -19,7 +19,7 @@ from pathlib import Path
 
 import pytest
 
-from lychgate import Disk, Sql
+from lychgate import Sql
 from lychgate.sql.options import driver_of
 from lychgate.sql.schema import apply
 from tools.shop import STORE, Shop, command_of, order, order_in_time, serve
@@ -93,13 +93,9 @@ class Fleet:
         return found
 
 
-@pytest.fixture(params=["disk", pytest.param("sql", marks=pytest.mark.slow)])
-def store(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[tuple[str, Disk | Sql]]:
+@pytest.fixture
+def store(tmp_path: Path) -> Iterator[tuple[str, Sql]]:
     """Yield the arguments of `configure` that name the store, and the open store."""
-    if request.param == "disk":
-        with Disk(tmp_path / "queue") as disk:
-            yield f'"disk", path="{tmp_path}/queue"', disk
-        return
     url = f"sqlite:///{tmp_path}/shop.db"
     apply(driver_of(url, str))
     with Sql(url) as sql:
@@ -108,8 +104,8 @@ def store(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[tuple[str,
 
 @pytest.mark.slow
 @pytest.mark.timed
-def test_every_order_has_its_mail(store: tuple[str, Disk | Sql], tmp_path: Path) -> None:
-    """No order is lost through restarts, kills and a rolling release (U10, U12, W15)."""
+def test_every_order_has_its_mail(store: tuple[str, Sql], tmp_path: Path) -> None:
+    """No order is lost through restarts, kills and a rolling release (U10, U12)."""
     if importlib.util.find_spec("gunicorn") is None:
         pytest.skip("gunicorn is not installed; ./test --all installs it")
     fleet = Fleet(tmp_path, store[0])

@@ -20,7 +20,7 @@ import pytest
 
 from lychgate.sql.options import driver_of
 from lychgate.sql.schema import apply
-from tools.shop import FILES, PATIENCE_S, STORE, Shop, command_of, order_in_time, serve
+from tools.shop import FILES, PATIENCE_S, Shop, command_of, order_in_time, serve
 
 
 @pytest.fixture
@@ -33,18 +33,15 @@ def shop(tmp_path: Path) -> Iterator[Shop]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("module", "needs", "store"),
+    ("module", "needs"),
     [
-        ("web:app", "gunicorn", "sql"),
-        ("web:app", "gunicorn", "disk"),
-        ("web:app --preload", "gunicorn", "sql"),
-        ("web:app --preload", "gunicorn", "disk"),
-        ("api:app", "uvicorn fastapi", "sql"),
-        ("api:app", "uvicorn fastapi", "disk"),
-        ("shop:application", "gunicorn django", "sql"),
+        ("web:app", "gunicorn"),
+        ("web:app --preload", "gunicorn"),
+        ("api:app", "uvicorn fastapi"),
+        ("shop:application", "gunicorn django"),
     ],
 )
-def test_a_web_server_and_a_worker(shop: Shop, module: str, needs: str, store: str) -> None:
+def test_a_web_server_and_a_worker(shop: Shop, module: str, needs: str) -> None:
     """The worker runs each task that the server has acknowledged, and both stop on SIGTERM.
 
     See requirements U10, U18 and Q12.
@@ -52,8 +49,6 @@ def test_a_web_server_and_a_worker(shop: Shop, module: str, needs: str, store: s
     for package in needs.split():
         if importlib.util.find_spec(package) is None:
             pytest.skip(f"{package} is not installed; ./test --all installs it")
-    if store == "disk":
-        shop.write((STORE, '"disk", path="queue-storage"'))
     port = serve(shop, *module.split())
     shop.start(*command_of("shop_worker.py" if "django" in needs else " worker.py")[1:])
     assert order_in_time(port, "ada")

@@ -9,7 +9,7 @@
         queue.enqueue(send, "ada@example.org")
         queue.run()
 
-`Disk` and `Sql` also work without a queue, and `lychgate.aio` has the same names for asyncio.
+`Disk` and `Sql` also work without a queue, and `lychgate.aio` has the queue for asyncio.
 Import only from `lychgate` and `lychgate.aio`, because the modules inside may change. To read the
 code, follow a task from the top down:
 
@@ -21,7 +21,7 @@ code, follow a task from the top down:
     delivery/    is a queue of its own, which leases items to consumers
 """
 
-from lychgate.backend import AsyncBackend, Backend, ClaimLost, PendingTask
+from lychgate.backend import Backend, ClaimLost, PendingTask
 from lychgate.config import configure
 from lychgate.delivery.errors import (
     DeliveryBusy,
@@ -69,7 +69,6 @@ from lychgate.sql.errors import SchemaError, SqlError
 from lychgate.testing import ManualClock, Memory
 
 __all__ = [
-    "AsyncBackend",
     "Backend",
     "Claim",
     "ClaimLost",

@@ -3,32 +3,22 @@
 Any object with these methods will do, and it need not inherit from anything (D2). A backend never
 schedules, never retries and owns no timer (D1). Times are seconds since the Unix epoch.
 
-A queue also calls these methods if a backend has them:
-
-    tick(now)   does what is due at `now`, and returns when to call it again. None means that
-                nothing is due before the next change.
-    sync()      makes everything durable for which a call has returned.
-    depth()     returns a `Depth`.
-    stats()     returns counters by name.
-    close()     frees the backend's files and connections.
-    as_store(clock)
-                returns the backend's own implementation of `queue/store.py`. Without it, the queue
-                uses the adapter in `queue/adapter.py`.
+Each optional method has a protocol of its own below, as `int()` has `typing.SupportsInt`. A queue
+calls those that a backend has. A backend whose processes share their tasks, as `Sql` does, also
+implements `queue/store.py` by itself.
 """
 
 from __future__ import annotations
 
+import inspect
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple, Protocol, runtime_checkable
 
 from lychgate.errors import ConfigError, LychgateError
-from lychgate.records import DeadTask
+from lychgate.records import Codec, DeadTask
 
 PendingTask = tuple[str, object, float | None]
 """This tuple has the id of a task, its value, and its due time, which is None for "at once"."""
-
-UNREAD = object()
-"""This stands for the value of a task that the backend has not decoded."""
 
 RUNNING = "running"
 """While a worker runs a task from a backend, the stored value has this field, which is true."""
@@ -51,6 +41,7 @@ class Depth(NamedTuple):
     """A due task that no worker runs has waited at most this long. None means that none waits."""
 
 
+@runtime_checkable
 class Backend(Protocol):
     """Lists the seven methods that a queue needs. `lychgate.Disk` describes them in detail."""
 
@@ -63,7 +54,10 @@ class Backend(Protocol):
         """Remove a task. An unknown id is not an error."""
 
     def pending_tasks(self) -> list[PendingTask]:
-        """Return the tasks of this process, with `Undecodable` for a value that is unreadable."""
+        """Adopt the tasks of ended processes, and return all tasks that this process has.
+
+        A value that cannot be read is returned as an `Undecodable`.
+        """
 
     def add_dead_task(
         self, task_id: str, context: object, exception: object, task_class: str, attempts: int
@@ -81,56 +75,61 @@ class Backend(Protocol):
 
 
 @runtime_checkable
-class SharedBackend(Backend, Protocol):
-    """Passes tasks from producers, which only enqueue, to workers, which run them.
+class SupportsTick(Protocol):
+    def tick(self, now: float) -> float | None:
+        """Do what is due at `now`. Return when to call again, or None for "after a change"."""
 
-    A queue uses these methods only if the backend has all of them. `Disk` is the example.
-    """
 
-    def set_running(self, running: bool) -> None:
-        """Say whether this process is a worker. A producer leaves every task to the workers."""
+@runtime_checkable
+class SupportsSync(Protocol):
+    def sync(self) -> None:
+        """Make everything durable for which a call has returned."""
 
+
+@runtime_checkable
+class SupportsStats(Protocol):
+    def stats(self) -> dict[str, int]:
+        """Return counters by name."""
+
+
+@runtime_checkable
+class SupportsClose(Protocol):
+    def close(self) -> None:
+        """Free the backend's files and connections."""
+
+
+@runtime_checkable
+class SupportsDepth(Protocol):
+    def depth(self) -> Depth:
+        """Count the tasks of all processes. Without this, a queue counts only its own."""
+
+
+@runtime_checkable
+class SupportsAddTasks(Protocol):
     def add_tasks(
-        self, tasks: Iterable[tuple[object, float | None]], task_ids: Sequence[str] | None = None
+        self, tasks: Iterable[tuple[object, float | None]], task_ids: Sequence[str]
     ) -> list[str]:
         """Store tasks, each with its due time, and make them durable together. Return their ids."""
 
-    def adopt_tasks(self, until: float = ..., added_before: float = ...) -> list[PendingTask]:
-        """Take over the oldest group of tasks that no living worker holds, and return them.
 
-        A task that is due after `until` has UNREAD in place of its value. A group is adopted only
-        if its first task was added before `added_before`.
+@runtime_checkable
+class SupportsAdoptTasks(Protocol):
+    def adopt_tasks(self) -> list[PendingTask]:
+        """Adopt as `pending_tasks` does, but return only the tasks adopted since the last call.
+
+        Without this, a queue gets the tasks of ended processes only when its worker starts.
         """
 
-    def read_tasks(self, task_ids: list[str]) -> list[PendingTask]:
-        """Return those tasks of this process that have one of these ids (W16)."""
 
-    def backlog(self, limit: int) -> int:
-        """Return how many due tasks of this producer no worker has taken, up to `limit` (U5)."""
+@runtime_checkable
+class SupportsCodec(Protocol):
+    @property
+    def codec(self) -> Codec:
+        """A queue uses this to find out what the backend would store and read back."""
 
 
-class AsyncBackend(Protocol):
-    """Lists the seven methods of `Backend` as coroutines, for `lychgate.aio`."""
-
-    async def add_task(
-        self, task: object, publish_at: float | None = None, task_id: str | None = None
-    ) -> str: ...
-
-    async def remove_task(self, task_id: str) -> None: ...
-
-    async def pending_tasks(self) -> list[PendingTask]: ...
-
-    async def add_dead_task(
-        self, task_id: str, context: object, exception: object, task_class: str, attempts: int
-    ) -> None: ...
-
-    async def list_dead_tasks(
-        self, limit: int | None = None, offset: int = 0
-    ) -> list[DeadTask]: ...
-
-    async def find_dead_task(self, task_id: str) -> DeadTask | None: ...
-
-    async def remove_dead_tasks(self, task_ids: list[str]) -> int: ...
+def codec_of(backend: Backend) -> Codec | None:
+    return backend.codec if isinstance(backend, SupportsCodec) else None
 
 
 class ClaimLost(LychgateError):
@@ -141,10 +140,15 @@ REQUIRED = tuple(name for name in vars(Backend) if not name.startswith("_"))
 
 
 def check_backend(backend: object) -> None:
-    """Raise ConfigError if the object lacks one of the seven methods."""
-    missing = [name for name in REQUIRED if not callable(getattr(backend, name, None))]
-    if missing:
+    """Raise ConfigError unless the object has the seven methods, and they block."""
+    name = type(backend).__name__
+    if not isinstance(backend, Backend):
+        missing = ", ".join(method for method in REQUIRED if method not in dir(backend))
         raise ConfigError(
-            f"{type(backend).__name__} is not a backend, because it lacks {', '.join(missing)}; "
-            "configure() returns a backend"
+            f"{name} is not a backend, because it lacks {missing}; configure() returns a backend"
+        )
+    if inspect.iscoroutinefunction(backend.add_task):
+        raise ConfigError(
+            f"the methods of {name} are coroutines, which no queue awaits; give it methods that "
+            "block, because even aio.Queue calls them in threads"
         )

@@ -33,7 +33,7 @@ _OPTIONS: Mapping[object, tuple[str, ...]] = {
 }
 
 
-def checked(backend: object, options: Mapping[str, object]) -> None:
+def _check(backend: object, options: Mapping[str, object]) -> None:
     """Raise ConfigError if the backend or one of the options does not exist."""
     if backend is None:
         return
@@ -76,7 +76,7 @@ def configure(backend: str | None = "disk", **options: Any) -> Disk | Sql | Nil:
     `options` are those of that class. Raises ConfigError for an unknown name or an invalid option,
     StorageError or SqlError if the store cannot be opened, and SchemaError if tables are missing.
     """
-    checked(backend, options)
+    _check(backend, options)
     if backend == "sql":
         return Sql(**options)
     return Nil() if backend is None else Disk(**options)

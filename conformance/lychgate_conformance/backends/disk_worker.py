@@ -1,7 +1,7 @@
 """The backend `disk` is the engine's disk backend in a process that runs tasks.
 
 The suite expects that a process adopts the tasks of dead processes when it opens the store.
-`lychgate.Disk` does that only at its first call about tasks, so this class makes such a call.
+`lychgate.Disk` does that only in `pending_tasks`, so this class calls that.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ class Disk(lychgate.Disk):
 def become_worker(disk: lychgate.Disk) -> None:
     """Let a backend that was just opened adopt every orphan. Close it if that fails."""
     try:
-        disk.read_tasks([])
+        disk.pending_tasks()
     except BaseException:
         with suppress(lychgate.StorageError):
             # Nobody gets this object, so its locks would keep the tasks from other workers.

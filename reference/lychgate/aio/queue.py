@@ -12,12 +12,11 @@ from collections.abc import Callable, Coroutine, Iterable
 from contextlib import nullcontext
 from datetime import datetime, timedelta
 from functools import partial
-from typing import Any, ParamSpec, Self, TypeVar, overload
+from typing import Any, ParamSpec, Self, overload
 from weakref import WeakValueDictionary
 
-from lychgate.aio.bridge import Bridge, blocking_backend
 from lychgate.aio.threads import LoopThreads, OsLoopThreads
-from lychgate.backend import AsyncBackend, Backend, Depth, check_backend
+from lychgate.backend import Backend, Depth, check_backend
 from lychgate.clock import Clock, SystemClock
 from lychgate.queue.options import Enqueuer, Options, TaskCall, split_options
 from lychgate.queue.policy import Limits
@@ -30,7 +29,6 @@ from lychgate.queue.worker import Worker
 from lychgate.records import DeadTask
 
 P = ParamSpec("P")
-R = TypeVar("R")
 
 KEYED_CALLS_MAX = 8
 
@@ -43,7 +41,7 @@ class Queue:
 
     def __init__(
         self,
-        backend: AsyncBackend | Backend,
+        backend: Backend,
         limits: Limits = Limits(),
         *,
         registry: Registry = registry,
@@ -52,8 +50,7 @@ class Queue:
         threads: LoopThreads = OsLoopThreads(),
     ) -> None:
         check_backend(backend)
-        blocking = blocking_backend(backend, threads)
-        self._setup = Setup(blocking, limits, registry, around_run, clock, threads)
+        self._setup = Setup(backend, limits, registry, around_run, clock, threads)
         self._processes = Processes(self._setup)
         self._threads = threads
         # Producers that wait for room share a lock in each event loop, so only the first polls.
@@ -143,28 +140,28 @@ class Queue:
         process = self._processes.mine()
         try_put = partial(process.try_put, process.new_tasks(calls, options))
         pauses = process.pressure.pauses(began=self._setup.clock.elapsed())
-        if (receipts := await self._in_thread(try_put)) is not None:
+        if (receipts := await self._threads.call(try_put)) is not None:
             return receipts
         async with self._lines.setdefault(asyncio.get_running_loop(), asyncio.Lock()):
-            while (receipts := await self._in_thread(try_put)) is None:
+            while (receipts := await self._threads.call(try_put)) is None:
                 await asyncio.sleep(next(pauses))
         return receipts
 
     async def retry_dead(self, task_id: str) -> str:
         """Enqueue a dead task again, and return its new id. Raises NotRetriable."""
-        return await self._in_thread(partial(self._processes.mine().retry_dead, task_id))
+        return await self._threads.call(partial(self._processes.mine().retry_dead, task_id))
 
     async def retry_all_dead(self, dead_tasks: Iterable[DeadTask] | None = None) -> dict[str, str]:
         """Enqueue all dead tasks again, or only these. Return the new id for each old one."""
-        return await self._in_thread(partial(self._processes.mine().retry_all_dead, dead_tasks))
+        return await self._threads.call(partial(self._processes.mine().retry_all_dead, dead_tasks))
 
     async def stats(self) -> dict[str, int]:
         """Return the counters of this process's queue and backend."""
-        return await self._in_thread(self._processes.mine().stats)
+        return await self._threads.call(self._processes.mine().stats)
 
     async def depth(self) -> Depth:
         """Return how many tasks the store has, how many are due, and since when."""
-        return await self._in_thread(self._processes.mine().store.depth)
+        return await self._threads.call(self._processes.mine().store.depth)
 
     async def run(self, *, until_idle: bool = False, signals: bool = False) -> None:
         """Run tasks until `stop` is called, or with `until_idle` until none is due or running.
@@ -177,7 +174,6 @@ class Queue:
         worker = coroutines.worker = process.new_worker(until_idle, coroutines.run_on_loop)
         # asyncio's own handler of SIGINT would cancel the program, and so end the grace period.
         handling = stopping_on_signals(process.stop, [signal.SIGTERM]) if signals else nullcontext()
-        self._use_running_loop()
         ended = self._threads.call_for_long(partial(process.run, worker))
         try:
             with handling:
@@ -197,21 +193,13 @@ class Queue:
 
     async def close(self) -> None:
         """Stop, wait until `run` has returned, and close the backend. It may be called again."""
-        await self._in_thread(self._processes.mine().close)
+        await self._threads.call(self._processes.mine().close)
 
     async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, *raised: object) -> None:
         await self.close()
-
-    async def _in_thread(self, function: Callable[[], R]) -> R:
-        self._use_running_loop()
-        return await self._threads.call(function)
-
-    def _use_running_loop(self) -> None:
-        if isinstance(self._setup.backend, Bridge):
-            self._setup.backend.loop = asyncio.get_running_loop()
 
 
 class Coroutines:

@@ -13,12 +13,11 @@ import time
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextvars import copy_context
-from typing import Any, ParamSpec, Protocol, TypeVar
+from typing import Any, Protocol, TypeVar
 from weakref import WeakValueDictionary
 
 from lychgate.threads import OsThreads, Threads
 
-P = ParamSpec("P")
 R = TypeVar("R")
 
 _THREADS_MAX = 32
@@ -38,13 +37,16 @@ class LoopThreads(Threads, Protocol):
     def call_for_long(self, function: Callable[[], R]) -> asyncio.Future[R]:
         """Begin a call that may last for ever, in a thread that does not keep the process alive."""
 
-    def result(self, future: Future[R]) -> R:
-        """Make the calling thread wait for a future, and return its result."""
-
 
 class OsLoopThreads(OsThreads):
     def call(self, function: Callable[[], R]) -> asyncio.Future[R]:
-        return in_thread(function)
+        begun = _pool().submit(copy_context().run, function)
+        loop = asyncio.get_running_loop()
+        calls = _calls.setdefault(id(loop), set())
+        if not calls:
+            loop.call_later(_PAUSE_EVERY_S, _yield_to_threads, calls, _PAUSE_EVERY_S)
+        calls.add(begun)
+        return asyncio.wrap_future(begun)  # Cancelling this does not end a call that has begun.
 
     def call_for_long(self, function: Callable[[], R]) -> asyncio.Future[R]:
         ended: Future[R] = Future()
@@ -58,21 +60,6 @@ class OsLoopThreads(OsThreads):
         self.start(main, "run")
         _yield_to_threads({ended}, _LONG_CALL_PAUSE_EVERY_S)
         return asyncio.wrap_future(ended)
-
-    def result(self, future: Future[R]) -> R:
-        return future.result()
-
-
-def in_thread(call: Callable[P, R], *args: P.args, **kwargs: P.kwargs) -> asyncio.Future[R]:
-    """Begin a call in a thread. Cancelling the future does not end a call that has begun."""
-    context = copy_context()
-    begun = _pool().submit(lambda: context.run(call, *args, **kwargs))
-    loop = asyncio.get_running_loop()
-    calls = _calls.setdefault(id(loop), set())
-    if not calls:
-        loop.call_later(_PAUSE_EVERY_S, _yield_to_threads, calls, _PAUSE_EVERY_S)
-    calls.add(begun)
-    return asyncio.wrap_future(begun)
 
 
 def _yield_to_threads(calls: set[Future[Any]], interval: float) -> None:

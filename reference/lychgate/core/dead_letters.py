@@ -49,6 +49,7 @@ class DeadLetters:
         self._live_path = live_path
         self._temporary_path = f"{live_path}.tmp"
         self._lock_path = lock_path
+        self.has_missed_live_file = False  # Either the store is new, or somebody has deleted it.
 
     def prepare(self) -> None:
         """Create the store, or heal it after a crash."""
@@ -167,6 +168,7 @@ class DeadLetters:
         try:
             return self._fs.open(self._live_path, mode)
         except FileNotFoundError:
+            self.has_missed_live_file = True
             return None
 
     def _open_or_create(self, lock: LockFile) -> int:

@@ -408,7 +408,7 @@ class DeliveryQueue:
             self._callers.append(caller)
             if self._callers[0] is not caller:
                 raise DeliveryBusy("another call of this queue is under way; make them take turns")
-            with Reporting(action, self._directory, is_definite=lambda: not self._is_poisoned):
+            with Reporting(action, self._directory) as reporting:
                 try:
                     return function()
                 except OSError as error:
@@ -417,6 +417,7 @@ class DeliveryQueue:
                     raise
                 finally:
                     self._is_poisoned = self._is_changing  # A change has ended early (L11).
+                    reporting.definite = not self._is_poisoned
         finally:
             if caller in self._callers:
                 self._callers.remove(caller)

@@ -1,7 +1,8 @@
 """The disk backend wraps the protocols of `core/` in features, and adds no parameter to them.
 
 backend        has `Disk`, which checks the arguments and passes each call to one of the next two
-tasks          batches the fsyncs of waiting tasks, and passes them from producers to workers
+tasks          batches the fsyncs of waiting tasks, and adopts the logs of ended processes
+depth          counts the tasks of all processes
 dead_tasks     reads dead tasks, and removes them by id or by age
 group_commit   lets callers that wait at the same time share one write and one fsync
 search         finds the lines of one id without parsing the others

@@ -13,9 +13,10 @@ from contextlib import suppress
 from pathlib import PurePath
 from typing import NamedTuple, Self
 
-from lychgate.backend import UNREAD, Depth, PendingTask
+from lychgate.backend import Depth, PendingTask
 from lychgate.core.lines import body_of
 from lychgate.disk.dead_tasks import DeadTasks
+from lychgate.disk.depth import count_tasks
 from lychgate.disk.directory import make_directory
 from lychgate.disk.failures import Reporting
 from lychgate.disk.foreign import check_names, not_understood
@@ -30,7 +31,7 @@ from lychgate.disk.format import (
 )
 from lychgate.disk.names import check_prefix, dead_data_name, dead_lock_name
 from lychgate.disk.os_fs import OsFs, ResolvingFs
-from lychgate.disk.tasks import Change, Role, Tasks
+from lychgate.disk.tasks import Change, Tasks
 from lychgate.errors import ClosedError, ConfigError, DeadTasksLockTimeout, Refused, StorageError
 from lychgate.records import (
     JSON,
@@ -73,9 +74,13 @@ class Disk:
                      is the number of seconds for which a dead task is kept. None means for ever.
     fs, threads      are the ports to the file system and to locks. Tests pass in simulated ones.
 
-    Threads, objects and processes may use one path and prefix at once. If the process dies, no
-    change is lost whose call has returned. A power cut may undo the changes of waiting tasks from
-    the last `fsync_frequency` seconds, but never a change of the dead tasks (W3, D17).
+    Threads, objects and processes may use one path and prefix at once. They share the dead tasks,
+    but a waiting task stays with the object that added it, until that is closed or its process
+    ends (U10). Processes that share work need `Sql`.
+
+    If the process dies, no change is lost whose call has returned. A power cut may undo the changes
+    of waiting tasks from the last `fsync_frequency` seconds, but never a change of the dead tasks
+    (W3, D17).
 
     Times are seconds since the Unix epoch. Opening raises ConfigError and StorageError, and calls
     after `close` raise ClosedError. The design is that of the disk backend of the framework Rage.
@@ -105,7 +110,7 @@ class Disk:
         self._live_path = self._fs.resolve(f"{self._directory}/{dead_data_name(prefix)}")
         self._lock_path = self._fs.resolve(f"{self._directory}/{dead_lock_name(prefix)}")
         self._stats = Stats()
-        self._by_process = {self._fs.pid(): self._new_stores(Role.UNDECIDED)}
+        self._by_process = {self._fs.pid(): self._new_stores()}
         self._is_closed = False
         with Reporting("creating the directory", self._directory):
             make_directory(self._fs, self._directory)
@@ -124,9 +129,9 @@ class Disk:
         `task` is any value that the codec takes. If `task_id` is known, its task is replaced (U2).
         Raises Refused, after which nothing was written, and StorageError.
         """
-        tasks = self._open_stores().tasks
+        tasks = self._stores().tasks
         task_id = tasks.ids.next() if task_id is None else check_id(task_id)
-        tasks.change([self._addition(task_id, task, publish_at)])
+        tasks.writers.submit([self._addition(task_id, task, publish_at)])
         return task_id
 
     def add_tasks(
@@ -137,23 +142,27 @@ class Disk:
         If the process dies during the call, only some of the tasks may be stored. The errors are
         those of `add_task`.
         """
-        store = self._open_stores().tasks
+        store = self._stores().tasks
         if task_ids is None:
             by_id = {store.ids.next(): task for task in tasks}
         else:
             by_id = dict(zip(map(check_id, task_ids), tasks, strict=True))
         if by_id:
-            store.change([self._addition(task_id, *task) for task_id, task in by_id.items()])
+            store.writers.submit([self._addition(key, *task) for key, task in by_id.items()])
         return list(by_id)
 
     def remove_task(self, task_id: str) -> None:
         """Remove a task. An unknown id changes nothing (W10). Raises StorageError."""
-        tasks = self._open_stores().tasks
-        tasks.change([Change(quote_id(check_id(task_id)), wal_remove_line(task_id), None)])
+        tasks = self._stores().tasks
+        key = quote_id(check_id(task_id))
+        tasks.writers.submit([Change(key, wal_remove_line(task_id), is_addition=False)])
 
     def pending_tasks(self) -> list[PendingTask]:
-        """Return (id, task, due time) for each task of this process (W7). Raises StorageError."""
-        return self._decoded(self._open_stores().tasks.lines(), math.inf)
+        """Adopt the logs of ended processes, and return (id, task, due time) for each task (W7).
+
+        These tasks now stay with this object. Raises StorageError.
+        """
+        return self._decoded(self._stores().tasks.pending())
 
     def add_dead_task(
         self, task_id: str, context: object, exception: object, task_class: str, attempts: int
@@ -162,9 +171,9 @@ class Disk:
 
         `context` is any value that the codec takes. The store keeps the class name, the message
         and the end of the traceback of `exception`. Raises Refused and DeadTasksLockTimeout, after
-        which nothing was written, and StorageError.
+        which nothing was written, and StorageError, after which the task may be stored.
         """
-        store = self._open_stores().dead
+        store = self._stores().dead
         error_class, error_message = describe_error(exception)
         dead = DeadTask(
             task_id=check_id(task_id),
@@ -177,7 +186,7 @@ class Disk:
             enqueued_at=enqueued_at(context),
             traceback=traceback_of(exception),
         )
-        store.add([dead_line(self.codec, dead)])
+        store.writers.submit([dead_line(self.codec, dead)])
         try:
             self._sweep_if_due(dead.failed_at)
         except StorageError:
@@ -189,7 +198,7 @@ class Disk:
         Every acknowledged dead task is listed, and others may be (D34). Raises DeadTasksLockTimeout
         and StorageError.
         """
-        store = self._open_stores().dead
+        store = self._stores().dead
         limit = None if limit is None else whole("limit", limit)
         offset = whole("offset", offset)
         return [] if limit == 0 else store.page(self.codec, limit, offset)
@@ -199,7 +208,7 @@ class Disk:
 
         Raises DeadTasksLockTimeout and StorageError.
         """
-        return self._open_stores().dead.find(self.codec, id_text(check_id(task_id)))
+        return self._stores().dead.find(self.codec, id_text(check_id(task_id)))
 
     def remove_dead_tasks(self, task_ids: Iterable[str]) -> int:
         """Drop every record of these ids durably, and return how many of the ids had one (D12).
@@ -207,7 +216,7 @@ class Disk:
         This copies the whole file. Raises DeadTasksLockTimeout, after which nothing has changed,
         and StorageError.
         """
-        store = self._open_stores().dead
+        store = self._stores().dead
         if isinstance(task_ids, str):
             raise Refused("task_ids must be a collection of ids; put the one id into a list")
         ids = frozenset(id_text(check_id(task_id)) for task_id in task_ids)
@@ -218,7 +227,7 @@ class Disk:
 
         Return when to call again, or None if nothing will become due. Raises StorageError.
         """
-        due_at = self._open_stores().tasks.tick(now)
+        due_at = self._stores().tasks.tick(now)
         self._sweep_if_due(now)
         if self._sweeps is not None:
             due_at = min(due_at, self._sweeps.due_at)
@@ -226,39 +235,18 @@ class Disk:
 
     def sync(self) -> None:
         """Make everything durable that was acknowledged so far. Raises StorageError."""
-        self._open_stores().tasks.sync()
+        self._stores().tasks.sync()
 
-    def set_running(self, running: bool) -> None:
-        """Say whether this process runs tasks. Raises StorageError.
+    def adopt_tasks(self) -> list[PendingTask]:
+        """Adopt as `pending_tasks` does, but return only the tasks adopted since the last call.
 
-        A producer leaves every task to the workers, at the latest half a second after it was added
-        (U10). A worker gets the tasks of others through `adopt_tasks`. A process that never calls
-        this method becomes a worker at its first call, and adopts all tasks that it can get.
+        A running queue polls this method, which is cheap however many tasks wait (W15).
         """
-        self._open_stores().tasks.set_running(running)
-
-    def adopt_tasks(
-        self, until: float = math.inf, added_before: float = math.inf
-    ) -> list[PendingTask]:
-        """Take over the oldest log that no living process holds, and return its tasks (W15).
-
-        A log is adopted only if its first task was added before `added_before`. A task that is due
-        after `until` has UNREAD in place of its value, which `read_tasks` can return later. Raises
-        StorageError.
-        """
-        return self._decoded(self._open_stores().tasks.adopt_oldest(added_before), until)
-
-    def read_tasks(self, task_ids: list[str]) -> list[PendingTask]:
-        """Return the tasks of this process that have one of these ids, as `pending_tasks` does."""
-        return self._decoded(self._open_stores().tasks.lines(map(quote_id, task_ids)), math.inf)
-
-    def backlog(self, limit: int) -> int:
-        """Return how many due tasks of this process wait for a worker, up to `limit` (U5)."""
-        return min(limit, self._stores().tasks.backlog())
+        return self._decoded(self._stores().tasks.newly_adopted())
 
     def depth(self) -> Depth:
         """Read all logs, and return how many tasks wait and how many of them are due (U17)."""
-        return self._stores().tasks.depth(self.codec)
+        return count_tasks(self._fs, self._directory, self._prefix, self.codec, self._stats)
 
     def stats(self) -> dict[str, int]:
         """Return the counters of what was skipped, repaired and dropped (D33)."""
@@ -266,7 +254,7 @@ class Disk:
 
     def close(self) -> None:
         """Make everything durable, and leave the tasks to others. It is safe to call this again."""
-        tasks = self._stores().tasks
+        tasks = self._stores(may_be_closed=True).tasks
         try:
             tasks.close()
         finally:
@@ -278,37 +266,32 @@ class Disk:
     def __exit__(self, *raised: object) -> None:
         self.close()
 
-    def _open_stores(self) -> _Stores:
-        if self._is_closed:
+    def _stores(self, may_be_closed: bool = False) -> _Stores:
+        """Return this process's stores. A forked child begins with new ones (D23, W13)."""
+        if self._is_closed and not may_be_closed:
             raise ClosedError("this backend was closed; open a new one")
-        return self._stores()
-
-    def _stores(self) -> _Stores:
-        """Return this process's stores. A forked child keeps nothing but the role (D23, W13)."""
         pid = self._fs.pid()
         if pid not in self._by_process:
-            parent = list(self._by_process.values())[-1]
-            self._by_process.setdefault(pid, self._new_stores(parent.tasks.role))
+            self._by_process.setdefault(pid, self._new_stores())
         return self._by_process[pid]
 
-    def _new_stores(self, role: Role) -> _Stores:
+    def _new_stores(self) -> _Stores:
         fs, threads, stats = self._fs, self._threads, self._stats
         return _Stores(
-            Tasks(fs, threads, self._directory, self._prefix, self._fsync_frequency, stats, role),
+            Tasks(fs, threads, self._directory, self._prefix, self._fsync_frequency, stats),
             DeadTasks(fs, threads, self._live_path, self._lock_path, stats),
         )
 
     def _addition(self, task_id: str, task: object, publish_at: float | None) -> Change:
         line = wal_add_line(self.codec, task_id, task, publish_at)
-        return Change(quote_id(task_id), line, publish_at or 0.0)
+        return Change(quote_id(task_id), line, is_addition=True)
 
-    def _decoded(self, lines: list[bytes], until: float) -> list[PendingTask]:
+    def _decoded(self, lines: list[bytes]) -> list[PendingTask]:
         found: list[PendingTask] = []
         for line in lines:
             if isinstance(record := parse_wal(body_of(line)), WalAdd):
-                task_id, due_at, payload = record
-                task = UNREAD if (due_at or 0) > until else decode_payload(self.codec, payload)
-                found.append((task_id, task, due_at))
+                task = decode_payload(self.codec, record.payload)
+                found.append((record.task_id, task, record.publish_at))
             else:
                 self._stats.count("wal_lines_skipped")
         return found

@@ -11,11 +11,12 @@ import errno
 import math
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Any, TypeVar
+from functools import partial
+from typing import TypeVar
 
 from lychgate.core import lock
 from lychgate.core.dead_letters import DeadLetters, Snapshot
-from lychgate.core.fs import Fs, OpenMode, closing
+from lychgate.core.fs import Fs, closing
 from lychgate.core.lines import body_of, complete_lines, is_valid
 from lychgate.disk.failures import Reporting
 from lychgate.disk.foreign import check_dead_file, deleted, had_dead_file
@@ -44,48 +45,41 @@ class DeadTasks:
         self._live_path = live_path
         self._lock_path = lock_path
         self._stats = stats
-        self._watched = _WatchedFs(fs, live_path, stats)
-        self._letters = DeadLetters(self._watched, live_path, lock_path)
-        self._writers = GroupCommit[bytes](threads, self._write, lock.WAIT_SECONDS)
+        self._letters = DeadLetters(fs, live_path, lock_path)
+        self._expects_file = True  # This is false in a new store, and after a loss was reported.
+        self.writers = GroupCommit[bytes](threads, self._add, lock.WAIT_SECONDS)
+        """`writers.submit(lines)` appends sealed lines, which are durable on return (D10, D17)."""
 
     def prepare(self) -> None:
         """Create the file, or heal it after a crash (D9, D32). Reject a foreign one (F3)."""
         with Reporting("opening", self._live_path):
             # The flag is read first, because another worker may create the file meanwhile.
-            self._watched.expects_file = had_dead_file(self._fs, self._lock_path)
+            self._expects_file = had_dead_file(self._fs, self._lock_path)
+            is_new = not self._expects_file
             try:
                 check_dead_file(self._fs, self._live_path, self._lock_path)
             except FileNotFoundError:
-                self._watched.report_missing_file()
+                self._report_missing_file()
             except OSError as error:
                 if error.errno != errno.ESTALE:  # ESTALE means that another worker is repairing it.
                     raise
             else:
-                self._watched.expects_file = True
-        self._writers.alone(lambda: self._call("opening", self._letters.prepare))
-
-    def add(self, lines: list[bytes]) -> None:
-        """Append sealed lines. They are durable when this returns (D10, D17)."""
-        self._writers.submit(lines)
+                self._expects_file = True
+        self._alone("opening", self._letters.prepare)
+        self._expects_file |= is_new
 
     def remove(self, ids: frozenset[bytes]) -> int:
         """Drop all lines of these stored ids, and return how many of the ids had one (D12, D26)."""
         wanted = IdFilter(ids)
-        self.drop(wanted.matches)
+        self._drop(wanted.matches)
         return len(wanted.found)
 
-    def drop(self, is_chosen: Callable[[bytes], bool]) -> int:
+    def _drop(self, is_chosen: Callable[[bytes], bool]) -> int:
         """Drop the valid lines that are chosen, and return their number (D18, D19)."""
-
-        def remove() -> int:
-            removal = self._letters.remove(is_chosen)
-            self._stats.count("dead_lines_dropped", removal.damaged)
-            return removal.chosen
-
-        def is_definite() -> bool:
-            return not self._watched.has_renamed
-
-        return self._writers.alone(lambda: self._call("remove_dead_tasks", remove, is_definite))
+        remove = partial(self._letters.remove, is_chosen)
+        removal = self._alone("remove_dead_tasks", remove, definite=False)
+        self._stats.count("dead_lines_dropped", removal.damaged)
+        return removal.chosen
 
     def expire(self, end: float) -> float:
         """Drop the tasks that died at or before `end`. Return when the oldest other one died."""
@@ -101,7 +95,7 @@ class DeadTasks:
         with self._reading("retention") as snapshot:
             is_any_over = any(map(is_over, self._valid_lines(snapshot)))
         if is_any_over:  # Most sweeps find nothing, and so need no copy of the file.
-            self._stats.count("dead_tasks_expired", self.drop(is_over))
+            self._stats.count("dead_tasks_expired", self._drop(is_over))
         return oldest
 
     def page(self, codec: Codec, limit: int | None, offset: int) -> list[DeadTask]:
@@ -133,13 +127,9 @@ class DeadTasks:
                 self._stats.count("dead_lines_skipped")
         return None
 
-    def snapshot(self, action: str) -> Snapshot | None:
-        """Open the file for a reader, who must close it. Return None if there is none (D13)."""
-        return self._writers.alone(lambda: self._call(action, self._letters.snapshot))
-
     @contextmanager
     def _reading(self, action: str) -> Iterator[Snapshot | None]:
-        snapshot = self.snapshot(action)
+        snapshot = self._alone(action, self._letters.snapshot)
         if snapshot is None:
             yield None
             return
@@ -158,25 +148,32 @@ class DeadTasks:
                 else:
                     self._stats.count("dead_lines_skipped")
 
-    def _write(self, lines: list[bytes]) -> None:
-        self._call(
-            "add_dead_task",
-            lambda: self._letters.add(b"".join(lines)),
-            is_definite=lambda: not self._watched.has_added_a_line,
-        )
+    def _add(self, lines: list[bytes]) -> None:
+        self._call("add_dead_task", partial(self._letters.add, b"".join(lines)), definite=False)
+        self._expects_file = True
 
-    def _call(
-        self, action: str, method: Callable[[], R], is_definite: Callable[[], bool] = lambda: True
-    ) -> R:
+    def _alone(self, action: str, method: Callable[[], R], definite: bool = True) -> R:
+        return self.writers.alone(partial(self._call, action, method, definite))
+
+    def _call(self, action: str, method: Callable[[], R], definite: bool) -> R:
         """Call a method of the core, in this thread's turn, and translate its errors."""
-        self._watched.has_added_a_line = self._watched.has_renamed = False
         try:
-            with Reporting(action, self._live_path, is_definite):
+            with Reporting(action, self._live_path, definite):
                 return method()
         except lock.LockTimeout as error:
             self._stats.count("lock_timeouts")
             advice = "call again, or look for the process that holds it (lsof)"
             raise DeadTasksLockTimeout(f"{error}; {advice}") from None
+        finally:
+            if self._letters.has_missed_live_file:
+                self._letters.has_missed_live_file = False
+                self._report_missing_file()
+
+    def _report_missing_file(self) -> None:
+        if self._expects_file:
+            self._expects_file = False
+            self._stats.count("dead_files_missing")
+            store_log.warning("%s", deleted(self._live_path))
 
 
 def _foreign_lines(path: str) -> str:
@@ -184,62 +181,3 @@ def _foreign_lines(path: str) -> str:
         f"{path!r} contains records of another program or version, which are kept but not listed. "
         "`lychgate inspect` shows them"
     )
-
-
-class _WatchedFs:
-    """Wraps the port, to note how far the core has come and to count its repairs (D33).
-
-    If `add` fails before the live file contains a whole new line, it has had no effect. If `remove`
-    fails before the rename, it has had none either.
-    """
-
-    def __init__(self, fs: Fs, live_path: str, stats: Stats) -> None:
-        self._fs = fs
-        self._live_path = live_path
-        self._stats = stats
-        self._modes: dict[int, OpenMode] = {}
-        self.has_added_a_line = False
-        self.has_renamed = False
-        self.expects_file = True  # This is false in a new store, and after a loss was reported.
-
-    def __getattr__(self, name: str) -> Any:
-        if name.startswith("_"):
-            raise AttributeError(name)
-        return getattr(self._fs, name)
-
-    def report_missing_file(self) -> None:
-        if self.expects_file:
-            self.expects_file = False
-            self._stats.count("dead_files_missing")
-            store_log.warning("%s", deleted(self._live_path))
-
-    def open(self, path: str, mode: OpenMode) -> int:
-        try:
-            fd = self._fs.open(path, mode)
-        except FileExistsError:
-            self._stats.count("dead_temporary_files_removed")
-            raise
-        except FileNotFoundError:
-            if path == self._live_path:
-                self.report_missing_file()
-            raise
-        self.expects_file |= path == self._live_path
-        self._modes[fd] = mode
-        return fd
-
-    def append(self, fd: int, data: bytes) -> int:
-        written = self._fs.append(fd, data)
-        is_live_file = self._modes[fd] is OpenMode.APPEND  # The temporary file is CREATE_NEW.
-        if is_live_file and data.find(b"\n", 0, written) >= 0:
-            self.has_added_a_line = True
-        return written
-
-    def truncate(self, fd: int, size: int) -> None:
-        self._fs.truncate(fd, size)
-        self._stats.count("dead_tails_truncated")
-
-    def rename(self, old: str, new: str) -> None:
-        self.has_renamed = True
-        self._fs.rename(old, new)
-        self.expects_file = True
-        self._stats.count("dead_files_rewritten")

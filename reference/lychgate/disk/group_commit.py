@@ -15,11 +15,13 @@ import enum
 import errno
 from collections.abc import Callable
 from copy import copy
+from functools import partial
 from typing import Generic, TypeVar
 
 from lychgate.errors import DeadTasksLockTimeout, LychgateError, StorageError
 from lychgate.threads import Lock, Locks
 
+A = TypeVar("A")
 T = TypeVar("T")
 R = TypeVar("R")
 
@@ -61,11 +63,11 @@ class GroupCommit(Generic[T]):
 
     def submit(self, items: list[T]) -> None:
         """Return when this thread or another one has written the items, or raise its error."""
-        self._unless_nested(lambda: self._submit(items))
+        self._unless_nested(self._submit, items)
 
     def alone(self, function: Callable[[], R]) -> R:
         """Call a function while no other thread has the turn."""
-        return self._unless_nested(lambda: self._in_turn(function))
+        return self._unless_nested(self._in_turn, function)
 
     def _submit(self, items: list[T]) -> None:
         while True:
@@ -96,7 +98,7 @@ class GroupCommit(Generic[T]):
 
     def _lead(self, batch: Batch[T]) -> None:
         try:
-            self._in_turn(lambda: self._close_and_write(batch))
+            self._in_turn(partial(self._close_and_write, batch))
         except LychgateError as error:  # Fail, TimeOut
             batch.error = error
             batch.state = State.ENDED
@@ -122,7 +124,7 @@ class GroupCommit(Generic[T]):
             except RuntimeError:
                 pass
 
-    def _unless_nested(self, function: Callable[[], R]) -> R:
+    def _unless_nested(self, function: Callable[[A], R], argument: A) -> R:
         """Reject the call of a signal handler that has interrupted another call of its thread."""
         caller = self._threads.current()
         if caller in self._callers:
@@ -130,6 +132,6 @@ class GroupCommit(Generic[T]):
             raise StorageError("a nested call", cause, "", definite=True)
         try:
             self._callers.add(caller)
-            return function()
+            return function(argument)
         finally:
             self._callers.discard(caller)

@@ -1,27 +1,43 @@
 """Gives the interface of `store.py` to any backend with the seven methods. It serves one worker.
 
-The backend has the values of the tasks, and a timetable in memory has their order. An entry of the
-timetable is only a hint, which a claim checks against the backend. So a write may always add an
-entry, even if it has failed and nobody knows whether it has taken effect.
+A task stays with the process that enqueued it, until that process runs it or ends (U10). So no
+lease is needed. A claim adds the field `running` to the stored value, and the next process that
+finds this field knows of an interrupted claim.
 
-The process owns its tasks for as long as it lives, so no lease is needed. A claim adds the field
-`running` to the stored value, and the next process that finds it knows of an interrupted claim.
+The seven methods cannot read a single task, so this class keeps the waiting tasks in memory. It
+reads them when a worker starts. If a write fails and nobody knows its effect, memory keeps the
+task, because the claim will write it again.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from itertools import count
 from typing import assert_never
 
-from lychgate.backend import RUNNING, Backend, Depth, SharedBackend, is_running
+from lychgate.backend import (
+    RUNNING,
+    Backend,
+    Depth,
+    PendingTask,
+    SupportsAddTasks,
+    SupportsAdoptTasks,
+    SupportsClose,
+    SupportsDepth,
+    SupportsSync,
+    SupportsTick,
+    codec_of,
+    is_running,
+)
 from lychgate.clock import Clock
 from lychgate.core.handoff import give_up
-from lychgate.errors import ConfigError, Refused
+from lychgate.errors import ConfigError, Refused, had_no_effect
+from lychgate.ids import added_at
 from lychgate.log import queue_log as log
+from lychgate.nil import Nil
 from lychgate.queue.store import (
     Claim,
     DeadLetter,
@@ -34,15 +50,23 @@ from lychgate.queue.store import (
     Slot,
 )
 from lychgate.queue.ticker import Ticker
-from lychgate.queue.timetable import Due, Timetable
-from lychgate.queue.unshared import Unshared
+from lychgate.queue.timetable import Timetable
+from lychgate.records import check_id, decode_value, encode_value
 from lychgate.stats import Stats
 from lychgate.threads import Threads
 
-LOOK_FOR_OLDER_S = 1.0
-"""A worker that has due tasks looks for older ones without an owner once in this many seconds."""
+ADOPT_EVERY_S = 1.0
+"""A worker that has due tasks looks for those of ended processes once in this many seconds."""
+
+WARN_AFTER_S = 10.0
+"""A process logs a warning if it has kept tasks for this long, and has never run a worker."""
 
 _HEARTBEAT_S = 3600.0
+_NO_WORKER = (
+    "This process has kept tasks for %g s and runs no worker. With this backend, no other process "
+    "can run them until this one ends. Call queue.run() here, or share the tasks with a separate "
+    "worker through SQLite: configure('sql', url='sqlite:///tasks.db')."
+)
 
 
 @dataclass(slots=True)
@@ -51,9 +75,8 @@ class Held:
 
     claim: Claim
     publish_at: float | None
-    backend: SharedBackend | Unshared
+    backend: Backend
     is_dead_lettered: bool = False
-    was_due_again: bool = False  # The timetable has given the id again during this claim.
 
     def add_dead_task(
         self, task_id: str, context: object, error: object, task_class: str, attempts: int
@@ -71,27 +94,23 @@ class BackendStore:
     poll_interval = 0.2
 
     def __init__(self, backend: Backend, clock: Clock, threads: Threads, stats: Stats) -> None:
-        if getattr(backend, "pending_scope", "owned_all") != "owned_all":
-            raise ConfigError(
-                f"{type(backend).__name__} hands out claims by itself, so a queue needs its method "
-                "as_store; lychgate/queue/store.py says what that returns"
-            )
         self._backend = backend
-        self._tasks = backend if isinstance(backend, SharedBackend) else Unshared(backend, clock)
+        self._codec = codec_of(backend)
         self._clock = clock
         self._stats = stats
-        tick = getattr(backend, "tick", None)
-        self._ticker = None if tick is None else Ticker(tick, clock, threads, stats)
-        self._changing_role = threads.lock()
-        self._choosing = threads.lock()  # One thread at a time adopts and picks a task.
-        self._next_look_for_older = -math.inf
+        self._ticker = Ticker(self._tick, clock, threads, stats)
         self._tokens = count(1)
-        self._state = threads.condition()  # This lock guards the following fields.
-        self._worker_id: str | None = None  # While this is None, the process is a producer.
-        self._backend_knows_role = False
-        self._calls: set[object] = set()
-        self._timetable = Timetable(clock)
+        self._choosing = threads.lock()  # One thread at a time reads, adopts and picks tasks.
+        self._has_read_tasks = False
+        self._next_adoption = -math.inf
+        self._state = threads.lock()  # This lock guards the following fields.
+        self._waiting: dict[str, PendingTask] = {}
+        self._timetable = Timetable(clock)  # It may have further entries, which are out of date.
         self._held: dict[Slot, Held] = {}
+        self._being_added: set[str] = set()
+        self._in_doubt: set[str] = set()  # The backend may lack these, because a write failed.
+        self._may_warn = True
+        self._warn_at = math.inf
 
     def put(self, tasks: Sequence[NewTask]) -> list[Receipt]:
         if any(task.key is not None for task in tasks):
@@ -99,104 +118,142 @@ class BackendStore:
                 "this backend cannot keep a key unique among processes, so nothing was enqueued; "
                 "keys need the SQL backend, such as configure('sql', url='sqlite:///tasks.db')"
             )
-        with self._call():
-            self._add(tasks)
+        self._add(tasks)
         return [Receipt(task.task_id) for task in tasks]
 
     def claim(self, slot: Slot) -> Claim | None:
-        with self._call(slot.worker_id):
-            held = self._held.get(slot) or self._choose(slot)
-            if held is None:
-                return None
-            # If the value cannot be written again, the task runs without the field `running`. If
-            # it then needs a retry, the worker makes it a dead task (D39).
-            with suppress(Refused):
-                self._write_running(held, held.claim.value)
-            return held.claim
+        held = self._held.get(slot) or self._choose(slot)
+        if held is None:
+            return None
+        # If the value cannot be written again, the task runs without the field `running`. If it
+        # then needs a retry, the worker makes it a dead task (D39).
+        with suppress(Refused):
+            self._write_running(held, held.claim.value)
+        return held.claim
 
     def update(self, claim: Claim, value: object) -> bool:
-        with self._call():
-            if held := self._holding(claim):
-                self._write_running(held, value)
-            return held is not None
+        if held := self._holding(claim):
+            self._write_running(held, value)
+        return held is not None
 
     def finish(self, claim: Claim, outcome: Outcome) -> bool:
-        with self._call():
-            held, task_id = self._holding(claim), claim.task_id
-            if held is None:
-                return False
+        held, task_id = self._holding(claim), claim.task_id
+        if held is None:
+            return False
+        with self._ticker.changing():
             match outcome:
                 case Done():
-                    self._tasks.remove_task(task_id)
+                    self._backend.remove_task(task_id)
                 case Retry(value, delay):
                     held.publish_at = self._clock.now() + delay
-                    self._tasks.add_task(value, held.publish_at, task_id)
+                    self._backend.add_task(value, held.publish_at, task_id)
                 case GiveBack(value):
-                    self._tasks.add_task(value, held.publish_at, task_id)
+                    self._backend.add_task(value, held.publish_at, task_id)
                 case DeadLetter(value, error, task_class, attempts):
                     give_up(held, task_id, value, error, task_class, attempts)
                 case _:
                     assert_never(outcome)
-            with self._state:
-                del self._held[claim.slot]
-                if isinstance(outcome, Retry):
-                    self._timetable.add(task_id, held.publish_at)
-                elif isinstance(outcome, GiveBack) or held.was_due_again:
-                    self._timetable.add_due(task_id, held.publish_at)
-            return True
+        with self._state:
+            del self._held[claim.slot]
+            if isinstance(outcome, Retry | GiveBack):
+                self._waiting[task_id] = (task_id, outcome.value, held.publish_at)
+            if isinstance(outcome, GiveBack):
+                self._timetable.add_due(task_id, held.publish_at)
+            elif task_id in self._waiting:  # This may also be a second copy that we have adopted.
+                self._timetable.add(task_id, self._waiting[task_id][2])
+        return True
 
     def finish_and_claim(self, claim: Claim, outcome: Outcome) -> tuple[bool, Claim | None]:
         return self.finish(claim, outcome), self.claim(claim.slot)
 
     def heartbeat(self, worker_id: str) -> float:
         """Call `tick`, so that even a worker that is idle at once drops expired dead tasks."""
-        if hasattr(self._backend, "tick"):
-            self._backend.tick(self._clock.now())
+        with self._state:
+            self._may_warn, self._warn_at = False, math.inf
+        self._tick(self._clock.now())
         return _HEARTBEAT_S
 
     def leave(self, worker_id: str) -> None:
-        with self._changing_role:
-            if self._worker_id in (worker_id, None):
-                self._change_role(None)
+        """Forget the claims. The next worker finds their field `running` in the backend."""
+        with self._choosing, self._state:
+            self._held.clear()
+            self._has_read_tasks = False
+        self._sync()
 
     def retry_dead(self, successors: Sequence[tuple[str, NewTask]]) -> None:
         """Add, sync and remove, in this order. A crash may leave a task in both places (U4)."""
-        with self._call():
-            with self._choosing:  # An earlier call may have added a successor, which may run now.
-                stored = self._tasks.read_tasks([task.task_id for _, task in successors])
-                known = {task_id for task_id, _, _ in stored}
-                missing = [task for _, task in successors if task.task_id not in known]
-                self._add(missing)  # RetryDead
-            getattr(self._backend, "sync", lambda: None)()  # FsyncSuccessor
-            self._backend.remove_dead_tasks([dead_id for dead_id, _ in successors])  # RemoveDead
+        with self._choosing:
+            with self._state:  # An earlier call may have added a successor, which may run now.
+                stored = (self._waiting.keys() | self._running()) - self._in_doubt
+            self._add([task for _, task in successors if task.task_id not in stored])  # RetryDead
+        self._sync()  # FsyncSuccessor
+        self._backend.remove_dead_tasks([dead_id for dead_id, _ in successors])  # RemoveDead
 
     def backlog(self, limit: int) -> int:
         with self._state:
-            if self._worker_id is not None:
-                return min(limit, self._timetable.count_due() + len(self._held))
-        return self._tasks.backlog(limit)
+            return min(limit, self._timetable.count_due() + len(self._held))
 
     def depth(self) -> Depth:
-        counting = self._backend if hasattr(self._backend, "depth") else self._tasks
-        depth: Depth = getattr(counting, "depth")()
-        return depth
+        if isinstance(self._backend, SupportsDepth):
+            return self._backend.depth()
+        with self._choosing:
+            if not self._has_read_tasks:
+                self._read_tasks()
+        with self._state:
+            now, waiting, held = self._clock.now(), list(self._waiting.values()), len(self._held)
+        due = [task for task in waiting if (task[2] or 0.0) <= now]
+        since = [at or added_at(task_id) or now for task_id, job, at in due if not is_running(job)]
+        oldest_s = max(0.0, now - min(since)) if since else None
+        return Depth(len(waiting) + held, len(due) + held, oldest_s)
 
     def close(self) -> None:
-        if self._ticker is not None:
-            self._ticker.close()
-        getattr(self._backend, "close", lambda: None)()
+        self._ticker.close()
+        if isinstance(self._backend, SupportsClose):
+            self._backend.close()
 
     def _add(self, tasks: Sequence[NewTask]) -> None:
-        try:
-            if len(tasks) == 1:  # A subclass of the backend may watch this method.
-                self._tasks.add_task(tasks[0].value, tasks[0].publish_at, tasks[0].task_id)
-            else:
-                pairs = [(task.value, task.publish_at) for task in tasks]
-                self._tasks.add_tasks(pairs, [task.task_id for task in tasks])
-        finally:
-            with self._state:
-                for task in tasks if self._worker_id is not None else ():
-                    self._timetable.add(task.task_id, task.publish_at)
+        copies = [(task.task_id, self._as_stored(task.value), task.publish_at) for task in tasks]
+        ids = [task.task_id for task in tasks]
+        stored = tried = 0  # The backend has the first `stored` tasks, and may have all `tried`.
+        with self._ticker.changing():
+            try:
+                with self._state:
+                    self._being_added.update(ids)
+                if len(tasks) > 1 and isinstance(self._backend, SupportsAddTasks):
+                    tried = len(tasks)
+                    self._backend.add_tasks([(it.value, it.publish_at) for it in tasks], ids)
+                    stored = tried
+                for task in tasks[stored:]:
+                    tried += 1
+                    self._backend.add_task(task.value, task.publish_at, task.task_id)
+                    stored += 1
+            except BaseException as error:
+                tried = stored if had_no_effect(error) else tried
+                raise
+            finally:
+                with self._state:
+                    self._being_added.difference_update(ids)
+                    self._in_doubt.difference_update(ids[:stored])
+                    self._in_doubt.update(ids[stored:tried])
+                    self._keep(copies[:tried])
+                    if tried and self._may_warn:
+                        self._may_warn, self._warn_at = False, self._clock.elapsed() + WARN_AFTER_S
+
+    def _as_stored(self, value: object) -> object:
+        """Return what a run after a restart would get, so that the first run gets the same."""
+        codec = self._codec
+        return value if codec is None else decode_value(codec, *encode_value(codec, value))
+
+    def _keep(self, tasks: Iterable[PendingTask]) -> None:
+        """Remember waiting tasks. The caller holds `_state`."""
+        for task_id, value, publish_at in tasks:
+            known = self._waiting.get(task_id)
+            self._waiting[task_id] = (task_id, value, publish_at)
+            if known is None or known[2] != publish_at:
+                self._timetable.add(task_id, publish_at)
+
+    def _running(self) -> set[str]:
+        return {held.claim.task_id for held in self._held.values()}
 
     def _holding(self, claim: Claim) -> Held | None:
         held = self._held.get(claim.slot)
@@ -204,107 +261,81 @@ class BackendStore:
 
     def _write_running(self, held: Held, value: object) -> None:
         if isinstance(value, dict):  # Any other value is not a job, and never runs.
-            self._tasks.add_task({**value, RUNNING: True}, held.publish_at, held.claim.task_id)
+            with self._ticker.changing():
+                running = {**value, RUNNING: True}
+                self._backend.add_task(running, held.publish_at, held.claim.task_id)
+            with self._state:
+                self._in_doubt.discard(held.claim.task_id)
 
     def _choose(self, slot: Slot) -> Held | None:
-        """Let the slot hold the oldest due task, and adopt tasks if that is necessary."""
+        """Let the slot hold the oldest due task."""
         with self._choosing:
-            while True:
-                with self._state:
-                    oldest = self._timetable.oldest()
-                if self._adopt(oldest):
-                    continue
-                with self._state:
-                    due = self._timetable.pop()
-                if due is None:
-                    return None
-                if held := self._hold(slot, due):
-                    return held
+            if not self._has_read_tasks:
+                self._read_tasks()
+                self._has_read_tasks = True
+            self._adopt_tasks()
+            with self._state:
+                running = self._running()
+                while due := self._timetable.pop():
+                    task = self._waiting.get(due.task_id)
+                    if task and task[2] == due.publish_at and due.task_id not in running:
+                        return self._hold(slot, self._waiting.pop(due.task_id))
+                return None
 
-    def _adopt(self, oldest: float) -> bool:
-        """Adopt one group of tasks that is older than our oldest due task. Return True if so."""
-        has_due_task = oldest < math.inf
-        if has_due_task and self._clock.elapsed() < self._next_look_for_older:
-            return False
+    def _hold(self, slot: Slot, task: PendingTask) -> Held:
+        task_id, value, publish_at = task
+        was_interrupted = is_running(value)
+        if isinstance(value, dict):
+            value = {name: field for name, field in value.items() if name != RUNNING}
+        claim = Claim(slot, task_id, next(self._tokens), value, was_interrupted)
+        self._held[slot] = Held(claim, publish_at, self._backend)
+        return self._held[slot]
+
+    def _read_tasks(self) -> None:
+        """Replace the tasks in memory by those of the backend. No slot holds a claim."""
+        if isinstance(self._backend, Nil):
+            return  # It stores nothing, so memory has the only copy.
+        with self._state:
+            self._waiting, self._timetable = {}, Timetable(self._clock)
+        self._keep_stored(self._backend.pending_tasks())
+
+    def _adopt_tasks(self) -> None:
+        """Take over the tasks of processes that have ended since the worker started (W15)."""
+        with self._state:
+            has_due_task = self._timetable.count_due() > 0
+        if has_due_task and self._clock.elapsed() < self._next_adoption:
+            return
+        self._next_adoption = self._clock.elapsed() + ADOPT_EVERY_S
         try:
-            # With this `until`, the backend decodes no value. A claim reads its own.
-            adopted = self._tasks.adopt_tasks(until=-math.inf, added_before=oldest)
+            if isinstance(self._backend, SupportsAdoptTasks):
+                self._keep_stored(self._backend.adopt_tasks())
         except Exception:
             if not has_due_task:
                 raise
             log.exception("No tasks could be adopted, so the worker goes on with its own.")
             self._stats.count("queue_store_errors")
-            adopted = []
-        if not adopted:
-            self._next_look_for_older = self._clock.elapsed() + LOOK_FOR_OLDER_S
-        with self._state:
-            for task_id, _, publish_at in adopted:
-                self._timetable.add(task_id, publish_at)
-        return bool(adopted)
 
-    def _hold(self, slot: Slot, due: Due) -> Held | None:
-        """Check an entry of the timetable against the backend, and claim its task if it waits."""
+    def _keep_stored(self, tasks: list[PendingTask]) -> None:
+        """Remember tasks that the backend has returned, unless `_add` will still do that."""
         with self._state:
-            for held in self._held.values():
-                if held.claim.task_id == due.task_id:
-                    held.was_due_again = True  # We may have adopted a second copy of the task.
-                    return None
-        try:
-            stored = self._tasks.read_tasks([due.task_id])
-        except BaseException:
-            with self._state:
-                self._timetable.add_due(due.task_id, due.publish_at)
-            raise
-        if not stored:
-            return None
-        _, value, publish_at = stored[0]
-        if publish_at != due.publish_at:  # The task has got another time since.
-            with self._state:
-                self._timetable.add(due.task_id, publish_at)
-            return None
-        was_interrupted = is_running(value)
-        if isinstance(value, dict):
-            value = {name: field for name, field in value.items() if name != RUNNING}
-        claim = Claim(slot, due.task_id, next(self._tokens), value, was_interrupted)
-        with self._state:
-            self._held[slot] = Held(claim, publish_at, self._tasks)
-            return self._held[slot]
+            for task in tasks:
+                try:
+                    if check_id(task[0]) not in self._being_added:
+                        self._keep([task])
+                except Refused as error:  # No outcome of such a task could be stored (D39).
+                    log.error("The stored task %a is left alone: %s.", task[0], error)
 
-    @contextmanager
-    def _call(self, worker_id: str | None = None) -> Iterator[None]:
-        """Keep the process from changing between producer and worker during a call.
+    def _sync(self) -> None:
+        if isinstance(self._backend, SupportsSync):
+            self._backend.sync()
 
-        Only `claim` passes a worker's id, and the first claim makes the process a worker. The very
-        first call also tells the backend the present role.
-        """
-        call = object()
-        try:
-            with self._changing_role:
-                if not self._backend_knows_role or worker_id not in (None, self._worker_id):
-                    self._change_role(worker_id or self._worker_id)
-                self._calls.add(call)
-            yield
-        finally:
-            with self._state:
-                self._calls.discard(call)
-                self._state.notify_all()
-            # An idle worker polls without changing anything, and needs no tick for that.
-            if self._ticker is not None and (worker_id is None or self._held):
-                self._ticker.changed()
-
-    def _change_role(self, worker_id: str | None) -> None:
-        """Become a worker, or become a producer and leave every task to the workers (U10)."""
+    def _tick(self, now: float) -> float | None:
+        """Do what is due at `now`, and return when to call again."""
         with self._state:
-            self._state.wait_for(lambda: not self._calls)
-            self._worker_id, self._backend_knows_role = None, False
-            self._timetable, self._held = Timetable(self._clock), {}
-        try:
-            self._tasks.set_running(worker_id is not None)
-        finally:
-            if self._ticker is not None:
-                self._ticker.changed()  # A tick repeats a hand-over that has failed.
-        own = [] if worker_id is None else self._tasks.pending_tasks()
-        with self._state:
-            for task_id, _, publish_at in own:
-                self._timetable.add(task_id, publish_at)
-            self._worker_id, self._backend_knows_role = worker_id, True
+            until_warning = self._warn_at - self._clock.elapsed()
+            if until_warning <= 0:
+                log.warning(_NO_WORKER, WARN_AFTER_S)
+                self._warn_at = until_warning = math.inf
+        due_at = self._backend.tick(now) if isinstance(self._backend, SupportsTick) else None
+        due_at = min(now + until_warning, math.inf if due_at is None else due_at)
+        return None if due_at == math.inf else due_at

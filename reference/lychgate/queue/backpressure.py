@@ -33,6 +33,8 @@ class BackPressure:
     def admit(self, due_tasks: int) -> bool:
         """Return True, and count the tasks, if a producer may add them now."""
         high, now = self._limits.high_water, self._clock.elapsed()
+        if high is None:
+            return True
         with self._lock:
             must_count = self._is_full or self._backlog >= high
             must_count = must_count or now >= self._counted_at + COUNT_INTERVAL_S

@@ -35,7 +35,7 @@ class StoreUnavailable(QueueError):
 
 
 class TimeLimitExceeded(QueueError, TimeoutError):
-    """A run has taken longer than its time limit, which counts as a failed attempt."""
+    """A coroutine was cancelled at its time limit, which counts as a failed attempt (U21)."""
 
     definite = False
 

@@ -109,12 +109,11 @@ class Limits:
     """Sets the limits of a queue. Times are in seconds. An invalid value raises ConfigError.
 
     concurrency         This many tasks run at a time, each in a thread of its own.
-    high_water          `enqueue` waits if this many tasks are due or running (U5).
+    high_water          `enqueue` waits if this many tasks are due or running. With None, which is
+                        the default, it never waits (U5).
     low_water           It then waits until this many are left. The default is 80 % of high_water.
     enqueue_timeout     After this time, `enqueue` stops waiting and raises QueueFull.
     grace               This is the grace period, for which runs may go on after `stop` (U9).
-    time_limit          A run fails after this time, unless its task has a limit of its own. A
-                        coroutine is cancelled. A thread cannot be ended, so the worker stops.
     crashes_max         A task becomes a dead task when it has crashed this many workers in a row.
                         The last run must be alone and the first never is, so 1 acts like 2 (U7).
     unloadable_timeout  A due task waits this long for a release that can load it (U12).
@@ -123,22 +122,23 @@ class Limits:
     """
 
     concurrency: int = 8
-    high_water: int = 10_000
+    high_water: int | None = None
     low_water: int | None = None
     enqueue_timeout: float = 30.0
     grace: float = 25.0
     crashes_max: int = 3
     unloadable_timeout: float = 3600.0
-    time_limit: float | None = None
     store_timeout: float = 600.0
 
     def __post_init__(self) -> None:
-        for name in ("concurrency", "high_water", "crashes_max"):
-            count = getattr(self, name)
+        counts = {"concurrency": self.concurrency, "crashes_max": self.crashes_max}
+        if self.high_water is not None:
+            counts["high_water"] = self.high_water
+        for name, count in counts.items():
             if isinstance(count, bool) or not isinstance(count, int) or count < 1:
                 raise ConfigError(f"{name} must be a whole number, 1 or more, not {count!r}")
-        if not 0 <= self.low < self.high_water:
-            raise ConfigError("low_water must be at least 0 and lower than high_water")
+        if self.low_water is not None and not 0 <= self.low_water < (self.high_water or 0):
+            raise ConfigError("low_water must be at least 0, and needs a higher high_water")
         if not (0 <= self.enqueue_timeout < math.inf and 0 <= self.grace < math.inf):
             raise ConfigError(
                 "enqueue_timeout and grace must be finite numbers of seconds, 0 or more"
@@ -147,12 +147,11 @@ class Limits:
             raise ConfigError(
                 "unloadable_timeout and store_timeout must be numbers of seconds, 0 or more"
             )
-        check_time_limit(self.time_limit)
 
     @property
     def low(self) -> int:
         """Return the low-water mark, or its default if none was given."""
-        return self.high_water * 4 // 5 if self.low_water is None else self.low_water
+        return (self.high_water or 0) * 4 // 5 if self.low_water is None else self.low_water
 
 
 def check_time_limit(seconds: float | None) -> float | None:

@@ -5,11 +5,11 @@ No method but `run` and `close` waits for another thread, so each shell can wait
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import partial
 
-from lychgate.backend import Backend
+from lychgate.backend import Backend, SupportsStats, codec_of
 from lychgate.clock import Clock
 from lychgate.errors import ConfigError, Refused
 from lychgate.ids import TaskIds
@@ -22,7 +22,7 @@ from lychgate.queue.job import Job, to_json
 from lychgate.queue.options import Options, TaskCall
 from lychgate.queue.policy import Limits, publish_time
 from lychgate.queue.runner import Hook, RunCoroutine, Runner
-from lychgate.queue.store import NewTask, Receipt, Store, TransactionalStore
+from lychgate.queue.store import NewTask, Receipt, Store, SupportsStore, TransactionalStore
 from lychgate.queue.task import Registry, current
 from lychgate.queue.worker import Worker
 from lychgate.records import DeadTask
@@ -52,7 +52,7 @@ class Process:
         self._ids = TaskIds(clock)
         self._runner = Runner(setup.registry, limits, setup.around_run, clock, self._stats)
         self.store: Store
-        if hasattr(backend, "as_store"):
+        if isinstance(backend, SupportsStore):
             self.store = backend.as_store(clock)
         else:
             self.store = BackendStore(backend, clock, threads, self._stats)
@@ -126,14 +126,13 @@ class Process:
         return new_ids
 
     def _successor(self, dead: DeadTask) -> NewTask:
-        codec = getattr(self._setup.backend, "codec", None)
-        return requeue.successor(dead, self._setup.clock.now(), codec)
+        return requeue.successor(dead, self._setup.clock.now(), codec_of(self._setup.backend))
 
     def stats(self) -> dict[str, int]:
-        worker = self._worker
-        stored: Callable[[], dict[str, int]] = getattr(self._setup.backend, "stats", dict)
+        worker, backend = self._worker, self._setup.backend
+        stored = backend.stats() if isinstance(backend, SupportsStats) else {}
         running = 0 if worker is None else worker.running()
-        return {**stored(), **self._stats.snapshot(), "queue_running": running}
+        return {**stored, **self._stats.snapshot(), "queue_running": running}
 
     def new_worker(self, until_idle: bool, run_coroutine: RunCoroutine) -> Worker:
         """Return this process's worker, which the caller must then pass to `run`."""

@@ -8,7 +8,6 @@ queue.run()  # This returns after SIGTERM, SIGINT or stop().
 from __future__ import annotations
 
 import asyncio
-import inspect
 from collections.abc import Callable, Iterable
 from contextlib import nullcontext
 from datetime import datetime, timedelta
@@ -17,7 +16,6 @@ from typing import Any, ParamSpec, Self, overload
 
 from lychgate.backend import Backend, Depth, check_backend
 from lychgate.clock import Clock, SystemClock
-from lychgate.errors import ConfigError
 from lychgate.queue.options import Enqueuer, Options, TaskCall, split_options
 from lychgate.queue.policy import Limits
 from lychgate.queue.process import Processes, Setup
@@ -57,11 +55,6 @@ class Queue:
         threads: Threads = OsThreads(),
     ) -> None:
         check_backend(backend)
-        if inspect.iscoroutinefunction(backend.add_task):
-            raise ConfigError(
-                f"the methods of {type(backend).__name__} are coroutines, which this queue would "
-                "never await; use lychgate.aio.Queue"
-            )
         self._setup = Setup(backend, limits, registry, around_run, clock, threads)
         self._processes = Processes(self._setup)
 
@@ -86,7 +79,7 @@ class Queue:
 
         The keyword arguments `delay` and `delay_until` are options, as in `options`, unless the
         task has a parameter of that name. Raises TypeError if the arguments do not fit the task,
-        Refused if they cannot be stored, QueueFull if too many tasks are due, and backend errors.
+        Refused if they cannot be stored, QueueFull under back-pressure, and backend errors.
         """
         options, kwargs = split_options(self._setup.registry.declared(task), kwargs)
         return self._enqueue(options, TaskCall(task, *args, **kwargs))
@@ -187,8 +180,7 @@ class Queue:
         With `signals`, and in the main thread, SIGTERM and SIGINT stop the queue, and a handler of
         the program is called as well. A second SIGINT ends the grace period at once.
 
-        Raises TimeLimitExceeded if a thread hangs in a task, and StoreUnavailable if the store has
-        failed for too long. The process should then end. Raises QueueBusy and QueueClosed.
+        Raises StoreUnavailable if the store has failed for too long, QueueBusy and QueueClosed.
         """
         process = self._processes.mine()
         with stopping_on_signals(process.stop, SIGNALS) if signals else nullcontext():

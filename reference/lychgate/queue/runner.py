@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-import math
 from collections.abc import Callable, Coroutine
 from contextlib import AbstractContextManager, nullcontext
 from contextvars import Context
@@ -29,9 +28,6 @@ Hook = Callable[[Current], AbstractContextManager[object]]
 RunCoroutine = Callable[[Coroutine[Any, Any, None]], None]
 """Such a function runs a coroutine to its end, and raises what the coroutine raises."""
 
-CANCEL_S = 5.0
-"""A coroutine that is cancelled at its time limit has this many seconds to end."""
-
 
 @dataclass(frozen=True, slots=True)
 class Run:
@@ -40,12 +36,6 @@ class Run:
     claim: Claim
     job: Job
     spec: TaskSpec
-    time_limit: float
-
-    @property
-    def hangs_after(self) -> float:
-        """Return the seconds after which the run hangs. Only a coroutine can be cancelled."""
-        return self.time_limit + CANCEL_S if self.spec.is_async else self.time_limit
 
 
 class Runner:
@@ -77,7 +67,7 @@ class Runner:
             return outcome
         except Refused as error:
             return outcomes.dead_letter(claim.value, error)
-        return Run(claim, job, spec, spec.time_limit or self._limits.time_limit or math.inf)
+        return Run(claim, job, spec)
 
     def call(self, run: Run, run_coroutine: RunCoroutine) -> BaseException | None:
         """Run a task in an empty context. Return what it has raised, even if that is SystemExit."""
@@ -98,7 +88,7 @@ class Runner:
         with self._hook(current), ending_forked_children():
             result = run.spec.call(*own.args, **own.kwargs)
             if inspect.iscoroutine(result):
-                run_coroutine(_within(run.time_limit, result))
+                run_coroutine(_within(run.spec.time_limit, result))
 
     def outcome(self, run: Run, error: BaseException | None) -> Outcome:
         """Return what follows from a run that has raised `error`, or has succeeded."""
@@ -117,8 +107,8 @@ class Runner:
         return outcome
 
 
-async def _within(seconds: float, coroutine: Coroutine[Any, Any, object]) -> None:
-    limit = asyncio.timeout(None if seconds == math.inf else seconds)
+async def _within(seconds: float | None, coroutine: Coroutine[Any, Any, object]) -> None:
+    limit = asyncio.timeout(seconds)
     try:
         async with limit:
             await coroutine

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol, Self, runtime_checkable
 
 from lychgate.backend import Depth
+from lychgate.clock import Clock
 
 
 class NewTask(NamedTuple):
@@ -147,6 +148,14 @@ class Store(Protocol):
 
     def close(self) -> None:
         """Close the backend."""
+
+
+@runtime_checkable
+class SupportsStore(Protocol):
+    """A backend has this method if it hands out claims by itself. Others get `adapter.py`."""
+
+    def as_store(self, clock: Clock) -> Store:
+        """Return the store for a queue that computes due times with this clock."""
 
 
 @runtime_checkable

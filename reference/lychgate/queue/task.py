@@ -39,7 +39,6 @@ class TaskSpec:
     name: str
     call: Callable[..., object]
     policy: RetryPolicy
-    is_async: bool
     origin: tuple[str, str]
     signature: inspect.Signature
     time_limit: float | None
@@ -103,8 +102,9 @@ class Registry:
         """Declare a function as a task, with or without options. The function is unchanged.
 
         `name` is stored with each call, and defaults to the module and name of the function.
-        `RetryPolicy` describes `max_retries` and `retry_in`. `time_limit` is in seconds, and
-        replaces that of `Limits`. Raises ConfigError for an invalid option or a name that is taken.
+        `RetryPolicy` describes `max_retries` and `retry_in`. A coroutine is cancelled after
+        `time_limit` seconds, and has then failed. Python cannot end a thread, so a plain function
+        can have no limit. Raises ConfigError for an invalid option or a name that is taken.
         """
         policy = RetryPolicy(max_retries, retry_in)
 
@@ -140,6 +140,11 @@ class Registry:
     ) -> None:
         if inspect.isgeneratorfunction(code) or inspect.isasyncgenfunction(code):
             raise ConfigError(f"{target.__qualname__} is a generator: calling it would run nothing")
+        if time_limit is not None and not inspect.iscoroutinefunction(code):
+            raise ConfigError(
+                f"{target.__qualname__} cannot have a time_limit, because Python cannot end a "
+                "thread; make it a coroutine, or give time-outs to the calls that it makes"
+            )
         origin = (target.__module__, target.__qualname__)
         stored = ".".join(origin) if name is None else name
         known = self._by_name.get(stored)
@@ -149,10 +154,7 @@ class Registry:
                 f"{'.'.join(origin)}; give one of them another name"
             )
         call = _instantiate(target) if isinstance(target, type) else target
-        is_async = inspect.iscoroutinefunction(code)
-        spec = TaskSpec(
-            stored, call, policy, is_async, origin, signature, check_time_limit(time_limit)
-        )
+        spec = TaskSpec(stored, call, policy, origin, signature, check_time_limit(time_limit))
         self._by_name[stored] = self._by_target[target] = spec
 
     def named(self, name: str) -> TaskSpec:

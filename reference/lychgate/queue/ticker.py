@@ -1,11 +1,12 @@
 """Calls a backend's `tick` in a thread, because a backend owns no timer (D1).
 
-The thread exists only while the backend has something to do, such as an fsync that is due.
+The thread exists only while the backend is being changed, or has something to do later.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 
 from lychgate.clock import Clock
 from lychgate.log import queue_log as log
@@ -29,15 +30,19 @@ class Ticker:
         self._has_changed = False
         self._is_closed = False
 
-    def changed(self) -> None:
-        """Ask for a tick, because the backend was changed."""
-        with self._state:
-            if not self._has_changed:
-                self._has_changed = True
-                self._state.notify_all()
-            if not self._has_thread:
-                self._threads.start(self._tick_while_needed, "tick")
-                self._has_thread = True
+    @contextmanager
+    def changing(self) -> Iterator[None]:
+        """Ask for a tick after a block that changes the backend, even if the block fails."""
+        try:
+            yield
+        finally:
+            with self._state:
+                if not self._has_changed:
+                    self._has_changed = True
+                    self._state.notify_all()
+                if not self._has_thread:
+                    self._threads.start(self._tick_while_needed, "tick")
+                    self._has_thread = True
 
     def close(self) -> None:
         with self._state:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import heapq
-import math
 from itertools import count
 from typing import NamedTuple
 
@@ -50,10 +49,6 @@ class Timetable:
         """Add a task that is due, whatever the wall clock shows."""
         since = added_at(task_id) if publish_at is None else publish_at
         heapq.heappush(self._due, Due(since, next(self._order), task_id, publish_at))
-
-    def oldest(self) -> float:
-        """Return since when the next task has been due, or infinity if none is due."""
-        return self._due[0].since if self.count_due() else math.inf
 
     def pop(self) -> Due | None:
         """Remove and return the task that has been due for the longest time."""

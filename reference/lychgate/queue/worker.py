@@ -1,7 +1,7 @@
 """Each thread of the worker claims one task, runs it, and stores the outcome.
 
 The store knows which tasks a worker has, and the state of a run is the line that its thread has
-reached. One more thread sends heartbeats. The thread that calls `run` only watches the time. It
+reached. One more thread sends heartbeats. The thread that calls `run` only waits for the end. It
 never calls the store, so a store that hangs cannot keep the worker from stopping.
 
 The comments in CamelCase name the actions of spec/queue/Queue.tla.
@@ -19,7 +19,7 @@ from typing import NamedTuple, TypeVar
 from lychgate.clock import Clock
 from lychgate.errors import Refused
 from lychgate.log import queue_log as log
-from lychgate.queue.errors import StoreUnavailable, TimeLimitExceeded
+from lychgate.queue.errors import StoreUnavailable
 from lychgate.queue.job import to_json
 from lychgate.queue.outcomes import after_refusal, is_suspect
 from lychgate.queue.policy import Limits
@@ -33,8 +33,8 @@ T = TypeVar("T")
 LEAVE_S = 5.0
 """After the grace period, `run` waits at most these seconds for the last calls of the store."""
 
-WATCH_S = 0.5
-"""The worker looks for runs that have exceeded their time limit once in this many seconds."""
+WAKE_S = 0.5
+"""`run` wakes up this often, because it may miss the notification of a signal handler."""
 
 ERROR_PAUSE_S = 1.0
 """A call of the store that has failed is repeated after at most this many seconds."""
@@ -89,7 +89,7 @@ class Worker:
         self._phase = Phase.STARTING
         # A slot is busy while it holds a claim or asks for one. At the start, all of them ask.
         self._busy = {Slot(self._id, number) for number in range(limits.concurrency)}
-        self._runs: dict[Slot, tuple[Run, float]] = {}  # Each run has its deadline.
+        self._runs: dict[Slot, Run] = {}
         self._suspect: Slot | None = None  # This slot wants to run alone, so no other may claim.
         self._may_have_work = False
         self._runs_to_give_back = 0
@@ -101,8 +101,8 @@ class Worker:
             for slot in sorted(self._busy):
                 self._threads.start(partial(self._work, slot), f"worker-{slot.number}")
             self._threads.start(self._send_heartbeats_and_leave, "heartbeat")
-            while not self._wait(self._is_stopping, WATCH_S):
-                self._check_time_limits()
+            while not self._wait(self._is_stopping, WAKE_S):
+                pass
             self._wait(lambda: not self._runs, self._limits.grace)
         finally:
             try:
@@ -125,8 +125,8 @@ class Worker:
             self._busy -= taken.keys()
             self._runs_to_give_back += len(taken)
             self._advance(Phase.LEAVING)
-        for run, deadline in taken.values():
-            self._threads.start(partial(self._give_back, run, deadline), "give-back")
+        for run in taken.values():
+            self._threads.start(partial(self._give_back, run), "give-back")
 
     def wake(self) -> None:
         """Make an idle thread ask for a task now, and not only at its next poll."""
@@ -180,7 +180,7 @@ class Worker:
             # interrupted the claim just before. Half of the lease is our margin.
             may_begin = now - renewed_at <= self._store.lease / 2 and not self._is_stopping()
             if may_begin:
-                self._runs[slot] = (run, now + run.hangs_after)  # BeginRun
+                self._runs[slot] = run  # BeginRun
         if not may_begin:
             return self._finish(run.claim, GiveBack(run.claim.value))  # Decline
         error = self._runner.call(run, self._run_coroutine)  # RunSucceeds, RunFails
@@ -229,7 +229,8 @@ class Worker:
             (was_held, following), began = self._repeat(partial(finish, outcome), patience)
         except Refused as error:
             value = claim.value if isinstance(outcome, Done) else outcome.value
-            outcome = after_refusal(value, getattr(outcome, "error", error))
+            cause = outcome.error if isinstance(outcome, DeadLetter) else error
+            outcome = after_refusal(value, cause)
             (was_held, following), began = self._repeat(partial(finish, outcome), patience)
         if not was_held:
             text = "The claim on task %s had ended: it was interrupted, or a response was lost."
@@ -277,30 +278,12 @@ class Worker:
             self._repeat(partial(self._store.leave, self._id), math.inf)  # Leave
         self._advance(Phase.ENDED)
 
-    def _check_time_limits(self) -> None:
-        with self._state:
-            now = self._clock.elapsed()
-            overdue = [run for run, deadline in self._runs.values() if deadline <= now]
-        for run in overdue:
-            self._fail(
-                TimeLimitExceeded(
-                    f"task {run.claim.task_id!r} ({run.job.task}) has run for more than "
-                    f"{run.time_limit:g} s. Python cannot end its thread, so the worker has "
-                    "stopped; end this process and start a new one"
-                )
-            )
-
-    def _give_back(self, run: Run, deadline: float) -> None:
+    def _give_back(self, run: Run) -> None:
         """End the claim of a run that has outlasted the grace period. It is not counted (U7)."""
-        outcome: Outcome = GiveBack(run.claim.value)
-        if deadline <= self._clock.elapsed():
-            error = TimeLimitExceeded(f"the run took more than {run.time_limit:g} s")
-            outcome = self._runner.outcome(run, error)
-        else:
-            self._stats.count("queue_released")
+        self._stats.count("queue_released")
         try:
             with suppress(GaveUp):
-                self._finish(run.claim, outcome)
+                self._finish(run.claim, GiveBack(run.claim.value))
         finally:
             with self._state:
                 self._runs_to_give_back -= 1

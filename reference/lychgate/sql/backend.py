@@ -83,8 +83,6 @@ class Sql:
     The design follows the SQL backend that was proposed for the framework Rage.
     """
 
-    pending_scope = "due_unclaimed"
-
     def __init__(
         self,
         url: str,
@@ -273,10 +271,6 @@ class Sql:
         if elapsed >= caller.heartbeat_due:
             caller.heartbeat_due = elapsed + self._store.heartbeat(caller.id)
         return now + (caller.heartbeat_due - elapsed)
-
-    def backlog(self, limit: int) -> int:
-        """Return how many tasks are due or running, in any process, up to `limit` (U5)."""
-        return self._store.backlog(limit)
 
     def depth(self) -> Depth:
         """Return how many tasks are stored and due, and how long the oldest has waited."""

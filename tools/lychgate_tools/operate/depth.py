@@ -8,16 +8,15 @@ from __future__ import annotations
 
 import argparse
 
-from lychgate import ConfigError, LychgateError, Sql
+from lychgate import ConfigError, JsonCodec, LychgateError, Sql
 from lychgate.backend import Depth
-from lychgate.disk.backend import FSYNC_FREQUENCY_S, PREFIX
+from lychgate.disk.backend import PREFIX
+from lychgate.disk.depth import count_tasks
 from lychgate.disk.failures import Reporting
 from lychgate.disk.foreign import check_names, not_understood
 from lychgate.disk.names import check_prefix
 from lychgate.disk.os_fs import OsFs
-from lychgate.disk.tasks import Role, Tasks
 from lychgate.stats import Stats
-from lychgate.threads import OsThreads
 from lychgate_tools.operate.directory import require_directory
 from lychgate_tools.options import duration_or_zero
 from lychgate_tools.ui import ExitCode, UserError, print_json
@@ -68,5 +67,4 @@ def _depth_on_disk(path: str, prefix: str, stats: Stats) -> Depth:
     with Reporting("listing the directory", directory):
         for other in check_names(fs, directory, prefix):
             stats.report("foreign_files", not_understood(other))
-    tasks = Tasks(fs, OsThreads(), directory, prefix, FSYNC_FREQUENCY_S, stats, Role.PRODUCER)
-    return tasks.depth()
+    return count_tasks(fs, directory, prefix, JsonCodec(), stats)
