@@ -310,7 +310,19 @@ def _cells(state: State, name: str) -> Any:
     return state["fs"]["ino"][state["fs"]["dir"][name] - 1]["mem"]
 
 
-@pytest.mark.parametrize("model", ["DeliveryTinyKill", "DeliveryTinyCrash", "DeliveryTinyTwice"])
+SMALL_MODELS = ["DeliveryTinyFaultKill", "DeliveryTinyCrash", "DeliveryTinyTwice"]
+LARGER_MODELS = [
+    "DeliveryTinyKill",
+    "DeliveryTinyFault",
+    "Delivery",
+    "DeliveryTorn",
+    "DeliveryClose",
+]
+
+
+@pytest.mark.parametrize(
+    "model", [*SMALL_MODELS, *(pytest.param(it, marks=pytest.mark.slow) for it in LARGER_MODELS)]
+)
 def test_every_edge(model: str) -> None:
     walk_every_edge(Delivery, model)
 

@@ -1,30 +1,31 @@
 """Check leases, receipts, order and clock jumps against spec/delivery/DeliverySpec.tla.
 
-Each rule makes one call of `DeliveryQueue`, or moves its clock. One tick is one millisecond, so the
-test notices a lease that ends a millisecond early or late. The queue's clock starts far from zero
-and differs from the clock of its file system, so the queue cannot pass by reading the wrong clock.
-harness/twin.py explains `@action`.
+Each rule makes one call of `DeliveryQueue`, or moves its clock. The length of a tick is drawn,
+and is often one millisecond, so the test notices a lease that ends a little early or late. The
+queue's clock differs from that of its file system, so the queue cannot pass by reading the wrong
+one. The log is small, so that compactions come between the calls.
 """
 
 from __future__ import annotations
 
 import errno
+from collections import Counter
 from typing import Any
 
 import pytest
 from hypothesis.stateful import invariant
 
+from harness.host import STORE, Host
 from harness.twin import Twin, action
-from harness.walk import run_examples
+from harness.walk import run_examples, walk_every_edge
 from lychgate import StorageError
 from lychgate.delivery.errors import DeliveryPoisoned, Result
 from lychgate.delivery.queue import DeliveryQueue
-from lychgate.delivery.results import Claim, Claimed, Enqueued
+from lychgate.delivery.results import Claim, Claimed, Enqueued, Payload
 from lychgate_tools.simulator.faults import SimulatedFault
-from lychgate_tools.simulator.fs import SimFs
-from lychgate_tools.simulator.machine import Machine
 
 OFFSET_MS = 1_234_567_890_123
+PAYLOAD_BYTES_MAX = 20
 HELD = {"pending": "delayed", "claimed": "leased"}
 
 
@@ -40,16 +41,24 @@ class DeliveryLeases(Twin):
 
     def set_up(self) -> None:
         self.attempts_max = self.model.constant("AttemptMax")
-        self.machine = Machine()
+        self.tick_ms = self.draw(1, 10**8) if self.random.randrange(2) else 1
+        self.limits = {"segment_bytes": self.draw(210, 600), "segments_max": 3}
+        self.payloads: dict[int, bytes] = {}
+        self.host = Host(None)
         self._open()
 
     def _open(self) -> None:
-        self.fs = SimFs(self.machine)
-        self.queue = DeliveryQueue("/q", clock=self._clock, fs=self.fs)
+        self.fs = self.host.start().fs
+        self.queue = DeliveryQueue(
+            STORE, payload_bytes_max=PAYLOAD_BYTES_MAX, **self.limits, clock=self._clock, fs=self.fs
+        )
 
     def _clock(self) -> float:
         # The extra half millisecond keeps rounding errors from changing the tick.
-        return float(OFFSET_MS + self.state["now"] + 0.5) / 1000
+        return (self._ms(self.state["now"]) + 0.5) / 1000
+
+    def _ms(self, time: int) -> int:
+        return OFFSET_MS + time * self.tick_ms
 
     def _item(self, number: int) -> Any:
         return self.state["item"][number - 1]
@@ -59,13 +68,19 @@ class DeliveryLeases(Twin):
     @action
     def enqueue(self) -> None:
         number = self.before["next"]
-        assert self.queue.enqueue(b"%d" % number) == Enqueued(Result.OK, number)
+        self.payloads[number] = self.random.randbytes(self.random.randint(0, PAYLOAD_BYTES_MAX))
+        assert self.queue.enqueue(self.payloads[number]) == Enqueued(Result.OK, number)
 
     @action
     def claim(self, consumer: str, item: int) -> None:
         now = self._item(item)
-        wanted = Claimed(Result.OK, Claim(item, now["attempt"], OFFSET_MS + now["until"]))
-        claimed = self.queue.claim(now["length"])
+        wanted = Claimed(Result.OK, Claim(item, now["attempt"], self._ms(now["until"])))
+        if self.random.randrange(2):
+            claim, payload = next(self.queue.deliveries(now["length"] * self.tick_ms))
+            assert payload == self.payloads[item], "a payload differs"
+            claimed = Claimed(Result.OK, claim)
+        else:
+            claimed = self.queue.claim(now["length"] * self.tick_ms)
         assert claimed == wanted, f"the claim of item {item} returns {claimed}"
 
     @action
@@ -74,7 +89,7 @@ class DeliveryLeases(Twin):
 
     @action
     def retry(self, consumer: str, item: int, receipt: int, is_shown: bool) -> None:
-        delay = self._item(item)["length"]
+        delay = self._item(item)["length"] * self.tick_ms
         assert self.queue.retry(item, delay, receipt if is_shown else None) is Result.OK
 
     @action
@@ -87,17 +102,17 @@ class DeliveryLeases(Twin):
 
     @action
     def fail(self) -> None:
-        # The error hits the second system call, because the first one is `is_named`.
-        self.fs.inject(SimulatedFault(self.fs.calls + 2, errno.EIO))
+        self.fs.inject(SimulatedFault(self.fs.calls + self.random.randint(1, 2), errno.EIO))
         with pytest.raises(StorageError):
             self.queue.enqueue(b"")
 
     @action
     def reopen(self) -> None:
-        """Recover the queue. If the time is odd, a new process then reads the recovered files."""
-        self.queue.recover()
-        if self.state["now"] % 2:
-            self.fs.kill()
+        """Recover the queue, or open it again after a close or a kill, or do both."""
+        if has_recovered := self.random.randrange(2):
+            self.queue.recover()
+        if not has_recovered or self.random.randrange(2):
+            self.random.choice([self.queue.close, self.fs.kill])()
             self._open()
 
     # THE CLOCK. `_clock` reads it from the state, so these rules have nothing left to do.
@@ -129,14 +144,20 @@ class DeliveryLeases(Twin):
         assert list(views) == live, f"the queue has the items {list(views)}"
         for number, view in views.items():
             item = self._item(number)
-            until = OFFSET_MS + item["until"] if item["attempt"] else 0
+            until = self._ms(item["until"]) if item["attempt"] else 0
             wanted = item["attempt"], until, item["reason"]
             assert (view.attempts, view.until_ms, view.reason) == wanted, f"an item is {view}"
             states = (
                 ("quarantined",) if item["st"] == "quarantined" else ("available", HELD[item["st"]])
             )
             assert view.state in states, f"an item is {view}"
-            assert self.queue.read(number).payload == b"%d" % number, "a payload differs"
+            assert self.queue.read(number).payload == self.payloads[number], "a payload differs"
+        for number, item in enumerate(self.state["item"], 1):
+            if gone := {"absent": Result.NOT_FOUND, "acked": Result.ALREADY_DONE}.get(item["st"]):
+                assert self.queue.read(number) == Payload(gone), f"read is not {gone.name}"
+                assert self.queue.ack(number) is gone, f"ack is not {gone.name}"
+        counts, stats = Counter(view.state for view in views.values()), self.queue.stats()
+        assert {state: stats[f"items_{state}"] for state in counts} == counts, "the counters differ"
 
     @invariant()
     def offers_what_can_be_claimed(self) -> None:
@@ -168,7 +189,17 @@ class DeliveryLeases(Twin):
             assert self.queue.quarantine(number, "late", shown) is wanted, "a reason is replaced"
 
 
-@pytest.mark.slow
+@pytest.mark.parametrize(
+    "model",
+    [
+        "DeliverySpecOne",
+        "DeliverySpecSteady",
+        pytest.param("DeliverySpecShort", marks=pytest.mark.slow),
+    ],
+)
+def test_every_edge(model: str) -> None:
+    walk_every_edge(DeliveryLeases, model)
+
+
 def test_random_behaviours() -> None:
-    """This test takes a sample of the edges. `./dev walk` takes all of them."""
-    print(run_examples(DeliveryLeases, "DeliverySpecShort", examples=100))
+    run_examples(DeliveryLeases, "DeliverySpecSteady", examples=50)

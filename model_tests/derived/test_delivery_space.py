@@ -86,6 +86,20 @@ class DeliverySpace(Twin):
         for size in sorted(self.sizes - admitted):
             result = self.queue.enqueue(bytes(size)).result
             assert result is not Result.OK, "a payload that has no room is admitted"
+            assert result is self._rejection(size), f"a payload that has no room gets {result.name}"
+
+    def _rejection(self, size: int) -> Result:
+        """Return why a payload has no room, by asking the graph when it would have some."""
+
+        def has_room(state: int) -> bool:
+            return any(it.arguments["size"] == size for it in self.model.allowed(state, "enqueue"))
+
+        if not has_room(self.model.initial):
+            return Result.TOO_LARGE
+        state = self.state.number  # The consumer now acknowledges all that it can.
+        while steps := self.model.allowed(state, "ack") or self.model.allowed(state, "claim"):
+            state = steps[0].target
+        return Result.FULL if has_room(state) else Result.QUARANTINE_FULL
 
 
 def test_every_edge() -> None:

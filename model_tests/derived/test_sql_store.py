@@ -1,14 +1,16 @@
-"""Check the real SQL store on a real database against spec/sql/Sql.tla (Q5, Q6, U13).
+"""The twin of spec/sql/Sql.tla, which runs `Sql` on a real database (Q5, Q6, U13).
 
 Each step of the specification is one call of the store that `Sql.as_store` returns. To let time
 pass, the machine moves every timestamp in the tables into the past. This file runs the machine on
 SQLite, and sql/test_sql_twin.py runs it on PostgreSQL and MariaDB.
+
+A call that fails before it has committed is no step of the specification. So any call may first
+meet such an error at the driver, and must then have changed nothing.
 """
 
 from __future__ import annotations
 
 import atexit
-import tempfile
 from collections.abc import Callable, Mapping
 from functools import cache, partial
 from typing import Any, ClassVar
@@ -17,9 +19,11 @@ from unittest import mock
 import pytest
 from hypothesis.stateful import invariant
 
-from harness.twin import Twin, action
+from derived.disk_files import AWKWARD
+from derived.sql_wire import TROUBLES, Hook, Point, Trouble, sqlite_directory, tap
+from harness.twin import State, Twin, action
 from harness.walk import run_examples, walk_every_edge
-from lychgate import Sql
+from lychgate import DeadTask, Sql, SqlError
 from lychgate.clock import SystemClock
 from lychgate.queue.store import Claim, DeadLetter, Done, GiveBack, NewTask, Outcome, Retry, Slot
 from lychgate.sql.driver import Connection
@@ -30,12 +34,12 @@ from sql.database import connect_as_application, pass_time
 
 Thread = tuple[str, int]
 NO_SLOT = ("nobody", 0)
-TICK_S = 10_000.0
+HEARTBEAT_S, LEASE_S = 9000, 15_000
 OUTCOMES: Mapping[str, Outcome] = {
     "Done": Done(),
     "Retry": Retry("Retry", 0.0),
     "GiveBack": GiveBack("GiveBack"),
-    "DeadLetter": DeadLetter("DeadLetter", ValueError(), "task", 1),
+    "DeadLetter": DeadLetter("DeadLetter", ValueError("text"), "class", 3),
 }
 
 
@@ -43,30 +47,27 @@ class NoAnswer(Exception):
     """The client has stopped waiting for a transaction."""
 
 
-def open_backend(url: str) -> Sql:
-    """Open a backend whose claims are overdue after two ticks.
+class Database:
+    """A backend that all runs of the machine share. `hook` injects the errors."""
 
-    A sweep frees an overdue claim one tick after it has first noticed the claim.
-    """
-    # SQLite's own clock counts milliseconds, so two steps could get the same time.
-    clock = SystemClock()
-    return Sql(url, heartbeat_interval=0.9 * TICK_S, stale_threshold=1.5 * TICK_S, clock=clock)
+    def __init__(self, url: str) -> None:
+        apply(driver_of(url, str))
+        self.url = url
+        # SQLite's own clock counts milliseconds, so two steps could get the same time.
+        self.backend = Sql(
+            url, heartbeat_interval=HEARTBEAT_S, stale_threshold=LEASE_S, clock=SystemClock()
+        )
+        self.hook: Hook = lambda point: None
+        tap(self.backend, lambda point: self.hook(point))
 
 
 @cache
-def own_sqlite() -> tuple[str, Sql]:
-    directory = tempfile.TemporaryDirectory(prefix="lychgate-twin-")
+def own_sqlite() -> Database:
+    directory = sqlite_directory()
     atexit.register(directory.cleanup)
-    url = f"sqlite:///{directory.name}/tasks.db"
-    apply(driver_of(url, str))
-    backend = open_backend(url)
-    atexit.register(backend.close)
-    backend._pool.transact("open", lambda db: None)
-    for lane in backend._pool._lanes.values():
-        for connection in lane.idle:
-            # This test cuts no power, so fsyncs would only slow it down.
-            connection.rows("PRAGMA synchronous = OFF")
-    return url, backend
+    database = Database(f"sqlite:///{directory.name}/tasks.db")
+    atexit.register(database.backend.close)
+    return database
 
 
 class SqlStore(Twin):
@@ -77,14 +78,15 @@ class SqlStore(Twin):
         "outcome": "Outcomes",
         "answer": "Answers",
     }
-    database: ClassVar[Callable[[], tuple[str, Sql]]] = staticmethod(own_sqlite)
+    open_database: ClassVar[Callable[[], Database]] = staticmethod(own_sqlite)
 
     def set_up(self) -> None:
-        self.url, backend = type(self).database()
-        self.pool = backend._pool
-        self.store = backend.as_store(SystemClock())
-        self.keyed: Any = self.model.constant("Keyed")
-        self.task_count = len(self.model.constant("Tasks"))
+        self.database = type(self).open_database()
+        self.backend, self.pool = self.database.backend, self.database.backend._pool
+        self.store = self.backend.as_store(SystemClock())
+        # An id is this text and the task's number. A claim is overdue after two ticks.
+        self.text = AWKWARD[: self.draw(0, len(AWKWARD))]
+        self.tick_s = self.random.randint(HEARTBEAT_S + 100, LEASE_S - 100)
         self.claims: dict[Thread, Claim | None] = {}
         self.late: list[Callable[[], object]] = []
         self.application: Any = None
@@ -95,97 +97,56 @@ class SqlStore(Twin):
 
         self.pool.transact("test", empty)
 
-    def call(self, answer: str, call: Callable[[], Any]) -> Any:
-        """Make a call. If it is "late", time out and keep the transaction for `commit_late`."""
-
-        def keep(step: str, transaction: Callable[[], object]) -> bool:
-            if step == "poll":  # A task may have been due when the thread polled.
-                return True
-            self.late.append(transaction)
-            raise NoAnswer
-
-        if answer != "late":
-            return call()
-        with mock.patch.object(self.pool, "intercept", keep), pytest.raises(NoAnswer):
-            call()
-        return None
-
-    def claim_of(self, slot: Thread) -> Claim:
-        claim = self.claims[slot]
-        assert claim is not None
-        return claim
-
-    def receive(self, slot: Thread, claim: Claim | None) -> None:
-        """Check that the thread got the claim that the specification predicts, and remember it."""
-        told = mapping(mapping(self.state["held"])[slot])
-        got = (0, 0) if claim is None else (int(claim.task_id), claim.token)
-        assert got == (told["id"], told["token"]), "the thread got another claim"
-        if claim is not None:
-            row = rows_of(self.state)[int(claim.task_id)]
-            assert (claim.value, claim.was_interrupted) == (row["value"], row["interrupted"])
-        self.claims[slot] = claim
-
-    def check_fence(self, slot: Thread, was_held: bool) -> None:
-        """Check that the call took effect exactly if its claim was still the current one."""
-        claim = self.claim_of(slot)
-        row = rows_of(self.before).get(int(claim.task_id), {"slot": NO_SLOT, "token": 0})
-        assert was_held == ((row["slot"], row["token"]) == (slot, claim.token)), (
-            "the fence is wrong"
-        )
+    # THE CALLS OF A THREAD.
 
     @action
     def claim(self, slot: Thread, answer: str) -> None:
-        claim = self.call(answer, partial(self.store.claim, Slot(*slot)))
+        claim = self.call(partial(self.store.claim, Slot(*slot)), answer)
         if answer == "answered":
             self.receive(slot, claim)
 
     @action
     def update(self, slot: Thread, answer: str) -> None:
-        was_held = self.call(answer, partial(self.store.update, self.claim_of(slot), "update"))
-        if answer == "answered":
-            self.check_fence(slot, was_held)
+        was_held = self.call(partial(self.store.update, self.claim_of(slot), "update"), answer)
+        assert answer != "answered" or was_held == self.held(slot), "the fence is wrong"
 
     @action
     def finish(self, slot: Thread, outcome: str, answer: str) -> None:
         finish = partial(self.store.finish, self.claim_of(slot), OUTCOMES[outcome])
-        was_held = self.call(answer, finish)
-        if answer == "answered":
-            self.check_fence(slot, was_held)
+        was_held = self.call(finish, answer)
+        assert answer != "answered" or was_held == self.held(slot), "the fence is wrong"
 
     @action
     def finish_and_claim(self, slot: Thread, outcome: str, answer: str) -> None:
         finish = partial(self.store.finish_and_claim, self.claim_of(slot), OUTCOMES[outcome])
-        result = self.call(answer, finish)
+        result = self.call(finish, answer, writes=1 if self.held(slot) else 2)
         if answer == "answered":
-            self.check_fence(slot, result[0])
+            assert result[0] == self.held(slot), "the fence is wrong"
             self.receive(slot, result[1])
 
     @action
     def commit_late(self) -> None:
         self.late.pop()()
 
+    # THE CALLS OF WORKERS, PRODUCERS AND OPERATORS.
+
     @action
     def heartbeat(self, worker: str) -> None:
-        self.store.heartbeat(worker)
+        pause = self.call(partial(self.store.heartbeat, worker))
+        assert pause == HEARTBEAT_S, f"the next heartbeat comes after {pause} s"
 
     @action
     def leave(self, worker: str) -> None:
-        self.store.leave(worker)
-
-    def add(self, task: int, put: Callable[[NewTask], Any]) -> None:
-        key = "key" if task in self.keyed else None
-        holders = [number for number, row in rows_of(self.before).items() if key and row["hasKey"]]
-        receipt = put(NewTask(str(task), "put", key=key))
-        assert (receipt, receipt.added) == (str([*holders, task][0]), not holders)
+        self.call(partial(self.store.leave, worker))
 
     @action
     def put(self, task: int) -> None:
-        self.add(task, lambda new: self.store.put([new])[0])
+        self.add(task, lambda new: self.call(partial(self.store.put, [new]))[0])
 
     @action
     def put_within(self, task: int) -> None:
         if self.application is None:
-            self.application = connect_as_application(self.url)
+            self.application = connect_as_application(self.database.url)
             self.clean_up.callback(self.application.close)
         self.add(task, partial(self.store.put_within, self.application))
 
@@ -195,65 +156,181 @@ class SqlStore(Twin):
 
     @action
     def retry_dead(self, task: int) -> None:
-        self.store.retry_dead([(str(task), NewTask(str(task + self.task_count), "put"))])
+        successor = NewTask(self.id_of(task + len(self.model.constant("Tasks"))), "put")
+        self.call(partial(self.store.retry_dead, [(self.id_of(task), successor)]))
+
+    # TIME AND FAULTS. The specification decides which calls a frozen worker or an outage allows.
 
     @action
     def tick(self) -> None:
-        self.pool.transact("test", partial(pass_time, seconds=TICK_S))
+        self.pool.transact("test", partial(pass_time, seconds=self.tick_s))
 
     @action
-    def freeze(self, worker: str) -> None:
-        """Do nothing, because the specification lets a frozen worker make no calls."""
+    def freeze(self, worker: str) -> None: ...
 
     @action
-    def wake(self, worker: str) -> None:
-        """Do nothing, because the specification decides when the worker makes calls again."""
+    def wake(self, worker: str) -> None: ...
 
     @action
-    def begin_outage(self) -> None:
-        """Do nothing, because the specification lets no call reach the database in an outage."""
+    def begin_outage(self) -> None: ...
 
     @action
-    def end_outage(self) -> None:
-        """Do nothing, because the specification decides when calls reach the database again."""
+    def end_outage(self) -> None: ...
 
     @action
-    def done(self) -> None:
-        """Do nothing, because all callers have stopped."""
+    def done(self) -> None: ...
+
+    # THE DATABASE IS IN THE STATE OF THE SPECIFICATION.
 
     @invariant()
     def the_tables_match(self) -> None:
+        self.compare_tables(self.state)
+
+    @invariant()
+    def operators_see_the_tables(self) -> None:
+        stored, limit = len(rows_of(self.state)), self.random.randint(1, 3)
+        assert self.backend.depth()[:2] == (stored, stored), "depth is wrong"
+        assert self.backend.backlog(limit) == min(stored, limit), "the backlog is wrong"
+        dead = self.backend.list_dead_tasks()
+        for task in self.model.constant("Tasks"):
+            listed = [it for it in dead if it.task_id == self.id_of(task)]
+            found = self.backend.find_dead_task(self.id_of(task))
+            assert listed == ([found] if found else []), "find_dead_task and the list disagree"
+            expected = [("DeadLetter", "ValueError", "text", "class", 3)]
+            is_dead = task in self.state["db"]["dead"]
+            assert [*map(_fields, listed)] == expected * is_dead, f"the dead tasks are {dead}"
+        offset = self.random.randint(0, len(dead))
+        assert self.backend.list_dead_tasks(1, offset) == dead[offset:][:1], "a page is wrong"
+
+    def compare_tables(self, state: State) -> None:
         columns = "id, owner_id, slot, token, interruptions, task_key, serialized_task"
         select = f"SELECT {columns} FROM lychgate_tasks ORDER BY due_at, id"
         found = [
-            (int(task), (owner, slot) if owner else NO_SLOT, token, count > 0, bool(key), data)
+            (int(task[-1]), (owner, slot) if owner else NO_SLOT, token, count > 0, bool(key), data)
             for task, owner, slot, token, count, key, data in self.read(select)
         ]
-        tables: Any = mapping(self.state["db"])
-        rows = rows_of(self.state)
+        rows = rows_of(state)
         expected = [
             (task, *(rows[task][field] for field in ("slot", "token", "interrupted", "hasKey")))
             + (f'"{rows[task]["value"]}"'.encode(),)
-            for task in tables["line"]
+            for task in state["db"]["line"]
         ]
         assert found == expected, f"the tasks differ: {found} are stored, and not {expected}"
-        dead = [int(task) for (task,) in self.read("SELECT task_id FROM lychgate_dead_tasks")]
-        assert sorted(dead) == sorted(tables["dead"]), "the dead tasks differ"
+        dead = [int(task[-1]) for (task,) in self.read("SELECT task_id FROM lychgate_dead_tasks")]
+        assert sorted(dead) == sorted(state["db"]["dead"]), "the dead tasks differ"
 
     def read(self, select: str) -> list[Any]:
         return self.pool.read("test", lambda db: db.rows(select))
 
+    # MAKING A CALL.
 
-def rows_of(state: Mapping[str, Any]) -> dict[Any, Any]:
-    return {task: mapping(row) for task, row in mapping(mapping(state["db"])["row"]).items()}
+    def call(self, call: Callable[[], Any], answer: str = "answered", writes: int = 1) -> Any:
+        """Make a call that ends as `answer` says. It takes this many writing transactions."""
+        if answer == "late":
+            return self.keep_for_later(call)
+        if answer == "lost":
+            return self.lose_answer(call, writes)
+        return self.disturb(call) if self.random.randrange(4) == 3 else call()
+
+    def disturb(self, call: Callable[[], Any]) -> Any:
+        """Inject an error before the first write has committed. Repeat the call if it fails."""
+        trouble, position = self.random.choice(TROUBLES), self.draw(0, 10)
+        passed: list[Point] = []
+
+        def hook(point: Point) -> Trouble | None:
+            passed.append(point)
+            is_before_commit = point.name != "answer" and Point("answer", True) not in passed
+            return trouble if is_before_commit and len(passed) == position + 1 else None
+
+        try:
+            with mock.patch.object(self.database, "hook", hook):
+                return call()
+        except SqlError as error:
+            assert trouble != "conflict", "a transaction is not repeated after a conflict"
+            assert error.definite or passed[position].name == "commit", f"{error} leaves a doubt"
+        self.compare_tables(self.before)
+        return call()
+
+    def lose_answer(self, call: Callable[[], Any], writes: int) -> None:
+        """Break the connection when the last write of a call has committed."""
+        passed: list[Point] = []
+
+        def hook(point: Point) -> Trouble | None:
+            passed.append(point)
+            is_last = point == Point("answer", True) and passed.count(point) == writes
+            return "broken connection" if is_last else None
+
+        try:
+            with mock.patch.object(self.database, "hook", hook):
+                call()
+        except SqlError as error:
+            has_effect = self.state["db"] != self.before["db"]
+            assert not (error.definite and has_effect), "the error denies the call's effect"
+        else:  # A claim that finds no task writes nothing.
+            assert passed.count(Point("answer", True)) < writes, "the call has hidden an error"
+
+    def keep_for_later(self, call: Callable[[], Any]) -> None:
+        """Let a call time out, and keep its transaction for `commit_late`."""
+
+        def keep(step: str, transaction: Callable[[], object]) -> bool:
+            if step == "poll":  # A task may have been due when the thread polled.
+                return True
+            self.late.append(transaction)
+            raise NoAnswer
+
+        with mock.patch.object(self.pool, "intercept", keep), pytest.raises(NoAnswer):
+            call()
+
+    def add(self, task: int, put: Callable[[NewTask], Any]) -> None:
+        key = f"{self.text}key" if task in self.model.constant("Keyed") else None
+        holders = [number for number, row in rows_of(self.before).items() if key and row["hasKey"]]
+        receipt = put(NewTask(self.id_of(task), "put", key=key))
+        expected = self.id_of([*holders, task][0]), not holders
+        assert (receipt, receipt.added) == expected, f"the receipt is {receipt!r}"
+
+    def id_of(self, task: int) -> str:
+        return f"{self.text}{task}"
+
+    def claim_of(self, slot: Thread) -> Claim:
+        claim = self.claims[slot]
+        assert claim is not None
+        return claim
+
+    def held(self, slot: Thread) -> bool:
+        """Return True if the claim of a thread was still the current one before this step."""
+        claim = self.before["held"][slot]
+        row = rows_of(self.before).get(claim["id"])
+        return row is not None and (row["slot"], row["token"]) == (slot, claim["token"])
+
+    def receive(self, slot: Thread, claim: Claim | None) -> None:
+        """Check that the thread got the claim that the specification predicts, and remember it."""
+        told, expected = self.state["held"][slot], None
+        if row := rows_of(self.state).get(told["id"]):
+            task_id = self.id_of(told["id"])
+            expected = Claim(Slot(*slot), task_id, told["token"], row["value"], row["interrupted"])
+        assert claim == expected, f"the thread got {claim}, and not {expected}"
+        self.claims[slot] = claim
+
+
+def rows_of(state: State) -> dict[Any, Any]:
+    return dict(mapping(state["db"]["row"]))
+
+
+def _fields(dead: DeadTask) -> tuple[object, ...]:
+    return dead.context, dead.error_class, dead.error_message, dead.task_class, dead.attempts
 
 
 SMALL_MODELS = ["SqlAnswers", "SqlFreeze", "SqlOutage", "SqlLeave", "SqlKeys", "SqlDead"]
 
 
 @pytest.mark.parametrize("model", SMALL_MODELS)
-def test_sqlite_takes_every_edge(model: str) -> None:
+def test_every_edge(model: str) -> None:
     walk_every_edge(SqlStore, model)
+
+
+@pytest.mark.slow
+def test_every_edge_of_the_main_model() -> None:
+    walk_every_edge(SqlStore, "Sql")
 
 
 def test_random_behaviours() -> None:

@@ -12,7 +12,7 @@ from dev.parallel import each
 from harness import graph
 from harness.machines import MACHINES, NOT_WALKED, excuse, machine_of
 from harness.twin import Twin, load
-from harness.walk import Difference, Share, follow, run_examples, walk_every_edge
+from harness.walk import FAILURES, Difference, Share, follow, run_examples, walk_every_edge
 from lychgate_conformance.mutants import catalogue, planted
 from lychgate_tools.tlc import toolchain
 from lychgate_tools.ui import ExitCode, Progress, UserError
@@ -53,7 +53,7 @@ def _run(run: tuple[str, int]) -> Json:
         return row | {"failure": str(difference)}
     except AssertionError as error:  # Hypothesis has added the shrunk steps to it as notes.
         return row | {"failure": "".join(traceback.format_exception_only(error))}
-    except Exception as error:  # The code has raised this, so the traceback says where.
+    except FAILURES as error:  # The code has raised this, so the traceback says where.
         return row | {"failure": "".join(traceback.format_exception(error))}
     return row | _counts(share) | {"failure": "", "seconds": round(time.monotonic() - began, 1)}
 
@@ -69,7 +69,7 @@ def shrink(bug: str, model: str) -> Json:
     with planted(catalogue()[bug]):
         try:
             run_examples(machine_of(model), model, 2000, runs, repeatable=True)
-        except Exception as error:  # Hypothesis has run the smallest example last.
+        except FAILURES as error:  # Hypothesis has run the smallest example last.
             return {"steps": [*map(repr, runs[-1].taken)], "error": _first_line(error)}
     raise UserError(f"Hypothesis has found no failure of {bug}", ExitCode.SHORT)
 

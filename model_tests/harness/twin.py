@@ -75,6 +75,7 @@ class Model:
         self.graph = graph.load(module, self._config, signatures)
         [self.initial] = self.graph.initial
         self._call = cache(self._parse)
+        self._constants: dict[str, Any] = {}
         self.edges = [[self._edge(*it) for it in out] for out in self.graph.edges]
         """These are the steps that each state allows, including those that change nothing."""
         self._reached_by: dict[int, tuple[int, Edge]] = {}
@@ -91,7 +92,9 @@ class Model:
 
     def constant(self, name: str) -> Any:
         """Return the value that the model's configuration gives to a constant."""
-        return parse(cfg.constant(self._config, name))
+        if name not in self._constants:
+            self._constants[name] = parse(cfg.constant(self._config, name))
+        return self._constants[name]
 
     def allowed(self, state: int, rule: str) -> list[Edge]:
         """Return the steps that the specification allows for a rule in a state."""

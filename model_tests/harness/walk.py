@@ -12,6 +12,7 @@ from collections.abc import Iterable, Iterator
 from random import Random
 from typing import NamedTuple, cast
 
+import pytest
 from hypothesis import HealthCheck, Phase, settings, stateful
 
 from harness.twin import Edge, Model, Twin, action_of, load
@@ -22,11 +23,14 @@ DETOUR_MAX = 30
 STEPS_MAX = 100
 """A path ends this many steps after its first new edge, because long runs get slow."""
 
+FAILURES = (Exception, pytest.fail.Exception)
+"""A machine fails with these. The second comes from `pytest.raises`, and is no `Exception`."""
+
 
 class Difference(AssertionError):
     """The code has differed from the specification, or raised an error, in the last of `steps`."""
 
-    def __init__(self, error: Exception, steps: list[Edge]) -> None:
+    def __init__(self, error: BaseException, steps: list[Edge]) -> None:
         super().__init__("\n  ".join([f"{said(error)}\nThe steps were:", *map(repr, steps)]))
         self.steps = steps
 
@@ -63,7 +67,7 @@ def follow(twin: Twin, path: list[Edge], random: Random, checked: set[Edge]) -> 
             if edge not in checked:
                 twin.check()
                 checked.add(edge)
-    except Exception as error:
+    except FAILURES as error:
         raise Difference(error, twin.taken) from error
     finally:
         twin.teardown()
@@ -143,7 +147,7 @@ def _share(model: Model, taken: Iterable[Edge]) -> Share:
     return Share(by_action(taken), by_action(edge for out in model.edges for edge in out))
 
 
-def said(error: Exception) -> str:
+def said(error: BaseException) -> str:
     """Describe a failure. Unless it is an assertion with a message, also say where it arose."""
     if isinstance(error, AssertionError) and str(error):
         return str(error)

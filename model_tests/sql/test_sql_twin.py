@@ -7,8 +7,6 @@ import pytest
 from derived import test_sql_store as twin
 from harness.walk import run_examples, walk_every_edge
 from lychgate.queue.store import NewTask, Receipt
-from lychgate.sql.options import driver_of
-from lychgate.sql.schema import apply
 from lychgate.sql.store import SqlStore
 from lychgate_tools.sql_server import SqlServer
 from sql.database import do
@@ -21,7 +19,7 @@ def test_a_server_follows_the_model(
 ) -> None:
     """Hypothesis samples the larger graphs, because a server takes some milliseconds for a step."""
     url = server.new_schema()
-    apply(driver_of(url, str))
+    database = twin.Database(url)
     put_within = SqlStore.put_within
 
     def put_after_purge(store: SqlStore, transaction: object, task: NewTask) -> Receipt:
@@ -32,8 +30,8 @@ def test_a_server_follows_the_model(
 
     if server.engine == "mariadb":
         monkeypatch.setattr(SqlStore, "put_within", put_after_purge)
-    with twin.open_backend(url) as backend:
-        monkeypatch.setattr(twin.SqlStore, "database", lambda: (url, backend))
+    with database.backend:
+        monkeypatch.setattr(twin.SqlStore, "open_database", lambda: database)
         if model in ("SqlKeys", "SqlWithin"):
             walk_every_edge(twin.SqlStore, model)
         else:
