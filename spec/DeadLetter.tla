@@ -92,7 +92,7 @@ GiveUp(p, t) == /\ wal[t] = WorkerOf(p) /\ \A q \in Callers : t \notin job[q].ad
                 /\ Call(p, Program.add, [NoJob EXCEPT !.add = {t}])
 Delete(p, t) == WorkerOf(p) \in up /\ Call(p, Program.remove, [NoJob EXCEPT !.drop = {t}])
 ---------------------------------------------------------------------------------------------
-\* 1. THE LOCK.  Each call opens the lock file for itself, so flock excludes the other threads
+\* THE LOCK.  Each call opens the lock file for itself, so flock excludes the other threads
 \* of a worker just as it excludes other workers.  A caller that waits too long changes nothing.
 IsFree(p)  == flock = {}
 Lock(p)    == /\ Do(p, "Lock") /\ IsFree(p) /\ flock' = flock \cup {p}
@@ -114,13 +114,13 @@ SetFlag(p)   == /\ Do(p, "SetFlag") /\ dirty' = TRUE
 ClearFlag(p) == /\ Do(p, "ClearFlag") /\ dirty' = FALSE
                 /\ UNCHANGED <<wal, files, flock, up, deleted>>
 
-\* 2. TAIL REPAIR.  A writer that has died in its Write has left half a line, which the next
+\* TAIL REPAIR.  A writer that has died in its Write has left half a line, which the next
 \* writer cuts off.  Until an fsync, the disk may have the file with or without that change.
 Repair(p) == /\ Do(p, "Repair")
              /\ live' = Cut(live) /\ disk' = disk \cup {Cut(f) : f \in disk}
              /\ UNCHANGED <<wal, spoiled, old, copy, locks, up, deleted>>
 
-\* 3. APPEND.  The disk may get nothing, a part or all of a line.  An fsync leaves one outcome,
+\* APPEND.  The disk may get nothing, a part or all of a line.  An fsync leaves one outcome,
 \* unless an earlier fsync has failed: the kernel has then forgotten what it still had to write.
 Write(p) == /\ Do(p, "Write")
             /\ live' = Plus(live, job[p].add)
@@ -130,7 +130,7 @@ Write(p) == /\ Do(p, "Write")
 Fsync(p) == /\ Do(p, "Fsync") /\ disk' = IF spoiled THEN disk ELSE {live}
             /\ UNCHANGED <<wal, live, spoiled, old, copy, locks, up, deleted>>
 
-\* 4. COMPACTION BY RENAME.  The records that stay go to a temporary file, which replaces the
+\* COMPACTION BY RENAME.  The records that stay go to a temporary file, which replaces the
 \* live one.  Until the directory is fsynced, the old file may come back.  A removal that finds
 \* nothing ends early, but only if the flag is clean: an earlier rename may not be durable yet.
 Copy(p)      == /\ At(p, "Copy")
@@ -150,7 +150,7 @@ Rename(p)    == /\ Do(p, "Rename")
 FsyncDir(p)  == /\ Do(p, "FsyncDir") /\ old' = {}
                 /\ UNCHANGED <<wal, file, copy, locks, up, deleted>>
 
-\* 5. THE HANDOFF.  A task leaves the WAL last.  The log of a dead worker is an orphan, which a
+\* THE HANDOFF.  A task leaves the WAL last.  The log of a dead worker is an orphan, which a
 \* worker takes over when it starts, or adopts later.  Here each change of a log is one durable
 \* step.  That is the worst case for Release, since a Release that a crash undoes only leaves the
 \* task in both places.  wal/Wal.tla shows the steps inside.

@@ -46,7 +46,7 @@ class DeadLetter(Twin):
     def delete(self, caller: Caller, task: str) -> None:
         self.system.delete(caller, task)
 
-    # 1. THE LOCK. Here and below, `step` lets the code run until its next step begins.
+    # THE LOCK. Here and below, `step` lets the code run until its next step begins.
 
     @action
     def lock(self, caller: Caller) -> None:
@@ -75,13 +75,13 @@ class DeadLetter(Twin):
     def clear_flag(self, caller: Caller) -> None:
         self.system.step(caller)
 
-    # 2. TAIL REPAIR.
+    # TAIL REPAIR.
 
     @action
     def repair(self, caller: Caller) -> None:
         self.system.step(caller)
 
-    # 3. APPEND.
+    # APPEND.
 
     @action
     def write(self, caller: Caller) -> None:
@@ -92,7 +92,7 @@ class DeadLetter(Twin):
     def fsync(self, caller: Caller) -> None:
         self.system.step(caller)
 
-    # 4. COMPACTION BY RENAME.
+    # COMPACTION BY RENAME.
 
     @action
     def copy(self, caller: Caller) -> None:
@@ -115,7 +115,7 @@ class DeadLetter(Twin):
     def fsync_dir(self, caller: Caller) -> None:
         self.system.step(caller)
 
-    # 5. THE HANDOFF.
+    # THE HANDOFF.
 
     @action
     def enqueue(self, worker: str, task: str) -> None:

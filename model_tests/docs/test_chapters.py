@@ -42,19 +42,19 @@ def test_the_evidence_is_current() -> None:
 def test_evidence_that_no_longer_fits_is_recorded_again() -> None:
     entries, recorded = evidence.load(), evidence.load()
     entries["2-tail-repair"]["digest"] = "of an older specification"
-    entries["without-lock"]["steps"].pop()
+    entries["no-fsync"]["steps"].pop()
     outdated = evidence.outdated(entries)
-    assert list(outdated) == ["2-tail-repair", "without-lock"]
+    assert list(outdated) == ["2-tail-repair", "no-fsync"]
     entries |= {name: record() for name, record in outdated.items()}
     assert entries["2-tail-repair"] == recorded["2-tail-repair"]
     # The shrinker may end with other steps than last time, but they must fail in the same way.
-    assert entries["without-lock"]["error"] == recorded["without-lock"]["error"]
+    assert entries["no-fsync"]["error"] == recorded["no-fsync"]["error"]
     assert not evidence.outdated(entries)
 
 
 @pytest.mark.slow
 def test_a_story_that_the_specification_forbids_is_an_error() -> None:
-    chapter = chapters()[0]
+    [chapter] = [it for it in chapters() if it.name.endswith("lock")]
     both_lock = [chapter.steps[0], replace(chapter.steps[0], before=(), action="Lock(B)")]
     task = evidence.story(replace(chapter, steps=both_lock), excerpts.source(MODULE_PATH))
     with pytest.raises(UserError, match="TLC could not follow"):
@@ -86,11 +86,11 @@ def test_an_excerpt_that_no_longer_fits_says_why(entry: str, reason: str) -> Non
 
 
 def test_a_patch_that_no_longer_fits_names_its_switch() -> None:
-    switch = switches()["without-fsync"]
+    switch = switches()["no-fsync"]
     mutant = replace(
         switch.mutant, edits=(Edit(switch.mutant.places[0], "", "a line that is gone", ""),)
     )
-    with pytest.raises(UserError, match="mutant without-fsync no longer fits.*core.txt"):
+    with pytest.raises(UserError, match="mutant no-fsync no longer fits.*core.txt"):
         excerpts.gap(replace(switch, mutant=mutant))
 
 
@@ -112,13 +112,13 @@ def test_every_step_shows_its_action(chapter: Chapter) -> None:
         assert step.excerpts[0].lines[0].startswith(f"{step.action}(")
 
 
-def test_every_step_of_the_programs_is_shown_with_its_code_and_a_switch() -> None:
+def test_every_step_of_the_programs_is_shown_with_its_code_and_every_switch_once() -> None:
     programs = excerpts.source(MODULE_PATH).partition("Program ==")[0].partition("PROGRAMS")[2]
     shown = [step for chapter in chapters() for step in chapter.steps]
     names = set(re.findall(r'"(\w+)"', programs))
     assert names <= {step.name for step in shown}
-    assert all(step.code and step.switch for step in shown if step.name in names)
-    assert {step.switch for step in shown} - {""} == set(switches())
+    assert all(step.code for step in shown if step.name in names)
+    assert sorted(step.switch for step in shown if step.switch) == sorted(switches())
 
 
 def test_the_overview_names_real_actions_and_functions() -> None:
@@ -137,14 +137,26 @@ def test_a_counterexample_shows_where_it_differs(switch: Switch) -> None:
     model = own_spec().model(switch.model)
     found = traces.consequences(switch)
     assert found.gap
-    if found.counterexample is None:
-        assert model.expect == "ok"
-        return
     steps = found.counterexample.steps
     assert f"`{model.expect.removeprefix('violates ')}` is violated" in steps[-1].violation
     assert any(step.is_shown and step.difference is not Difference.SAME for step in steps)
     if model.expect in ("violates NoLoss", "violates RemovalStays"):
         assert any(survivor.is_bad for survivor in steps[-1].files[0].disk)
+
+
+@pytest.mark.parametrize(
+    ("bug", "says"),
+    [
+        ("NoFsync", "This can happen on ext4, XFS and Btrfs."),
+        ("NoFsyncCopy", "This can happen on ext4 and XFS. We did not find it on Btrfs."),
+        ("NoRepair", "on every file system, even without a power cut."),
+        # test_original_design.py finds these two results on real file systems.
+        ("OriginalFailedFsync", "on ext4, XFS and Btrfs, but only if a record ends exactly"),
+        ("Original", "POSIX allows this, but we did not find it on ext4, XFS or Btrfs."),
+    ],
+)
+def test_a_counterexample_says_where_it_can_happen(bug: str, says: str) -> None:
+    assert says in traces.counterexample(f"DeadLetterBroken{bug}").verdict
 
 
 @pytest.mark.parametrize("chapter", chapters(), ids=lambda it: it.name)

@@ -12,11 +12,12 @@ from pathlib import Path
 import pytest
 
 from conformance.browser import Browser
-from dev.chapters import evidence
+from dev.chapters import traces
 from dev.chapters.chapter import Chapter, chapters, switches
 from dev.cli import main as dev
 from dev.site.build import slug
 from dev.site.links import broken
+from lychgate_tools.page.figure import describe
 from lychgate_tools.ui import ExitCode
 
 ROOT = Path(__file__).parents[2]
@@ -125,7 +126,7 @@ def test_search_by_keyboard(site: Path, browser: Browser) -> None:
     browser.wait_for("document.querySelector('#found').textContent === 'nothing found'")
     browser.js("document.activeElement.value = ''")
     browser.call("Input.insertText", text="Why does rename need fsync?")
-    browser.wait_for(f"{first}?.getAttribute('href').startsWith('lesson-rename-without')")
+    browser.wait_for(f"{first}?.getAttribute('href').startsWith('lesson-no-fsync-dir')")
     browser.js("document.activeElement.value = ''")
     browser.call("Input.insertText", text="does my queue lose tasks")
     browser.wait_for(f"{first}?.getAttribute('href') === 'results.html#does-my-queue-lose-tasks'")
@@ -182,18 +183,21 @@ def test_each_switch_of_a_chapter(chapter: Chapter, site: Path, browser: Browser
     """A reader on a phone goes from step to step, and flips each switch on and off again."""
     browser.resize(390, 800)
     browser.open(site / f"{chapter.name}.html")
-    stepper = "[...document.querySelectorAll('main > .stepper')].at(-1)"
+    stepper = f"""document.querySelector('.stepper[aria-label="{chapter.title}"]')"""
     panel = f"{stepper}.querySelector(':scope > .panels > .current')"
+    shown = f"[...{panel}.querySelectorAll('svg.files')].filter((it) => it.checkVisibility())"
+    picture = f"{shown}.map((it) => it.ariaLabel).join()"
     for step in chapter.steps:
         correct = browser.js(f"{panel}.innerText")
         assert step.sentence.replace("`", "") in correct and f"{step.name}(" in correct
-        assert "Hypothesis" not in correct
+        assert "breaks a guarantee" not in browser.js(picture)
         if step.switch:
-            switch, flip = switches()[step.switch], f"{panel}.querySelector('.switch > label')"
+            found = traces.consequences(switches()[step.switch]).counterexample
+            flip = f"{panel}.querySelector('.switch > label')"
             browser.js(f"{flip}.click()")
             broken = browser.js(f"{panel}.innerText")
-            error = evidence.load()[switch.name]["error"]
-            assert all(text in broken for text in (switch.model, error, *switch.mutant.kills))
+            assert found.verdict in broken and step.sentence.replace("`", "") not in broken
+            assert browser.js(picture) == describe(found.steps[-1].files)
             assert browser.js(f"{panel}.querySelector('.consequences del').checkVisibility()")
             assert browser.js("document.documentElement.scrollWidth <= innerWidth")
             browser.js(f"{flip}.click()")

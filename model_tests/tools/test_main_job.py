@@ -127,7 +127,7 @@ def test_a_run_whose_parts_crash_ends_with_a_page_that_has_checked_nothing(
     (tmp_path / "index.html").write_text("the verdicts of an earlier run")
     assert dev(["run", "--report", str(tmp_path), *everything]) == ExitCode.FAULT
     *_, handoff, _, _, last = capsys.readouterr().out.splitlines()
-    assert handoff.startswith("5. Handoff") and handoff.count("not checked") == 3
+    assert handoff.startswith("Handoff") and handoff.count("not checked") == 3
     assert last.endswith(str(tmp_path / "index.html"))
     html = (tmp_path / "index.html").read_text(encoding="utf-8")
     assert html.count("? not checked") == 18 and "No module named no_such_module" in html

@@ -14,7 +14,7 @@ from lychgate_tools.page.lessons.lesson import LESSONS
 from lychgate_tools.ui import ExitCode
 from tools.programs import main
 
-LESSON = "rename-without-directory-fsync"
+LESSON = "no-fsync-dir"
 
 
 def test_the_lessons_are_listed(capsys: pytest.CaptureFixture[str]) -> None:

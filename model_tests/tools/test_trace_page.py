@@ -131,7 +131,7 @@ def test_files_and_code_are_side_by_side_only_where_they_fit(
 
 
 def test_a_lesson_shows_its_answer_only_after_the_guess(browser: Browser, tmp_path: Path) -> None:
-    show(browser, render.page(LESSONS["rename-without-directory-fsync"]), tmp_path, 390)
+    show(browser, render.page(LESSONS["no-fsync-dir"]), tmp_path, 390)
     assert "directory" not in browser.js("document.body.innerText")
     browser.js("[0, 4].forEach((n) => document.querySelectorAll('fieldset input')[n].click())")
     click(browser, ".answer > summary")

@@ -10,7 +10,6 @@ import json
 import re
 from pathlib import Path
 from typing import Any
-from urllib.parse import unquote
 
 import pytest
 
@@ -87,13 +86,13 @@ def with_case(name: str, **changes: object) -> Reports:
     return reports
 
 
-@pytest.mark.parametrize("number", range(1, 6))
-def test_a_protocol_has_the_actions_of_its_section_of_the_specification(number: int) -> None:
-    sections = re.split(r"(?m)^(?=\\\* \d\. |-{4})", own_spec().modules()[MODEL])
-    [section] = [it for it in sections if it.startswith(f"\\* {number}. ")]
+@pytest.mark.parametrize("protocol", PROTOCOLS, ids=lambda it: it.name)
+def test_a_protocol_has_the_actions_of_its_section_of_the_specification(protocol: Protocol) -> None:
+    sections = re.split(r"(?m)^(?=\\\* [A-Z ]+\. |-{4})", own_spec().modules()[MODEL])
+    [section] = [it for it in sections if re.match(rf"\\\* (THE )?{protocol.name.upper()}\.", it)]
     definitions = re.findall(r"(?m)^(\w+)(?:\(.*?\))? +==(.*(?:\n .*)*)", section)
     actions = {name for name, body in definitions if "UNCHANGED" in body}
-    assert set(PROTOCOLS[number - 1].actions) == actions
+    assert set(protocol.actions) == actions
 
 
 def test_a_run_chooses_everything_that_the_verdicts_need() -> None:
@@ -195,44 +194,41 @@ def test_a_check_without_a_report_has_checked_nothing(check: str) -> None:
 # --- the page ---------------------------------------------------------------------------------
 
 
-def rendered(reports: Reports, directory: Path, has_passed: bool = True) -> str:
+def rendered(reports: Reports, has_passed: bool = True) -> str:
     part = page.Part("a part", has_passed, "its summary", "its command", "check.json")
-    return page.render(reports, [part], "The verdict.", "Left out: much.", directory)
+    return page.render(reports, [part], "The verdict.", "Left out: much.")
 
 
-def test_the_page_is_green_only_if_every_verdict_is(tmp_path: Path) -> None:
-    assert "overall good" in rendered(passing(), tmp_path)
-    assert "overall note" in rendered(passing(has_strace=False), tmp_path)
-    assert "overall bad" in rendered(passing(), tmp_path, has_passed=False)
+def test_the_page_is_green_only_if_every_verdict_is() -> None:
+    assert "overall good" in rendered(passing())
+    assert "overall note" in rendered(passing(has_strace=False))
+    assert "overall bad" in rendered(passing(), has_passed=False)
 
 
-def test_the_page_has_a_date_so_that_an_old_one_can_be_recognised(tmp_path: Path) -> None:
-    assert re.search(r"ended on \d{4}-\d\d-\d\d at ", rendered(passing(), tmp_path))
+def test_the_page_has_a_date_so_that_an_old_one_can_be_recognised() -> None:
+    assert re.search(r"ended on \d{4}-\d\d-\d\d at ", rendered(passing()))
 
 
-def test_the_page_says_what_was_left_out(tmp_path: Path) -> None:
-    html = rendered(with_case("L3-DLQ-001", partial="9 of 10 states were tried"), tmp_path)
+def test_the_page_says_what_was_left_out() -> None:
+    html = rendered(with_case("L3-DLQ-001", partial="9 of 10 states were tried"))
     for text in ("Left out: much.", "took 36 of 180 edges", "9 of 10 states", "passed on a sample"):
         assert text in html
 
 
-def test_the_page_shows_the_evidence_of_failures_as_text(tmp_path: Path) -> None:
+def test_the_page_shows_the_evidence_of_failures_as_text() -> None:
     reports = with_case("L3-DLQ-001", verdict="fail", message="<w> is lost\n<x> too", replay="<y>")
-    html = rendered(reports._replace(machine=_machine_report(failure="<z> differs")), tmp_path)
+    html = rendered(reports._replace(machine=_machine_report(failure="<z> differs")))
     for letter in "wxyz":
         assert f"&lt;{letter}&gt;" in html and f"<{letter}>" not in html
 
 
-@pytest.mark.parametrize("protocol", PROTOCOLS, ids=lambda it: it.chapter)
-def test_a_protocol_links_to_its_chapter(protocol: Protocol, tmp_path: Path) -> None:
-    link = re.search(rf'<a href="([^"]+)">{protocol.name}</a>', rendered(passing(), tmp_path))
-    assert link and (tmp_path / unquote(link[1])).resolve() == page.CHAPTERS / protocol.chapter
-    assert (page.CHAPTERS / protocol.chapter).is_file()
+def test_the_page_links_only_to_the_reports_beside_it() -> None:
+    assert re.findall(r'<a href="([^"]+)"', rendered(passing())) == ["check.json"]
 
 
-def test_a_specification_with_other_variables_still_gets_its_page(tmp_path: Path) -> None:
+def test_a_specification_with_other_variables_still_gets_its_page() -> None:
     trace = [{"action": "Initial predicate", "values": {"renamed": "1"}}]
-    assert "no picture" in rendered(with_model("DeadLetterBrokenNoLock", trace=trace), tmp_path)
+    assert "no picture" in rendered(with_model("DeadLetterBrokenNoLock", trace=trace))
 
 
 @pytest.mark.slow
@@ -246,7 +242,7 @@ def test_real_reports_give_verdicts_and_a_counterexample(
     reports = Reports(
         report("check", "DeadLetterBrokenNoRepair"),
         report("walk", "--sample", "DeadLetterAlone", "--examples", "20"),
-        report("conform", "--mutant", "no-tail-repair", "--case=L0-DMG-004", "--case=L1-KILL-002"),
+        report("conform", "--mutant", "no-repair", "--case=L0-DMG-004", "--case=L1-KILL-002"),
         has_strace=True,
     )
     assert columns(reports)[TLC] == "?~????" and columns(reports)[SUITE] == "?F~???"
@@ -256,7 +252,7 @@ def test_real_reports_give_verdicts_and_a_counterexample(
         assert 0 < sum(share[count] for share in shares) == reports.machine["models"][0][count]
 
     path = tmp_path / "index.html"
-    path.write_text(rendered(reports, tmp_path, has_passed=False), encoding="utf-8")
+    path.write_text(rendered(reports, has_passed=False), encoding="utf-8")
     browser = Browser(tmp_path)
     try:
         browser.resize(390, 800)

@@ -20,16 +20,13 @@ NeverFails(p) == FALSE
 \* Each of these designs lacks one step.
 WithoutLock      == Omit({"Lock"})
 WithoutRepair    == Omit({"Repair"})
-WithoutWrite     == Omit({"Write"})
 WithoutFsync     == Omit({"Fsync"})
-WithoutCopy      == Omit({"Copy"})
 WithoutFsyncCopy == Omit({"FsyncCopy"})
-WithoutRename    == Omit({"Rename"})
 WithoutFsyncDir  == Omit({"FsyncDir"})
 WithoutUnlock    == AddIs(Except(Add, {"Unlock"}))
-WithoutRelease   == Omit({"Release"})
 WithoutClearFlag == Omit({"ClearFlag"})
 NoFault == FALSE
+NoPowerCut == {live}
 
 \* The flag is set in two places, and both are needed.
 WithoutFlagForFsync  == AddIs(<<"Lock", "ReadFlag">> \o Compact \o Except(AppendSteps, {"SetFlag"}))

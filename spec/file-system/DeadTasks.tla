@@ -128,7 +128,7 @@ CloseLive(w, t) ==
   pc[w][t] = "CloseLive" /\ fs' = LiveClosed(w, t) /\ AfterLive(w, t) /\ UNCHANGED Untouched
 
 -----------------------------------------------------------------------------
-\* 3. APPEND.  The flag is still clean during Write, so after a kill the next add only repairs.
+\* APPEND.  The flag is still clean during Write, so after a kill the next add only repairs.
 Target(w, t) == IF pc[w][t] = "Write" THEN LiveFd(w, t) ELSE CopyFd(w, t)
 Unsent(w, t) ==
   After(IF pc[w][t] = "Write" THEN Line(job[w][t].rec) ELSE job[w][t].buf, job[w][t].sent)
@@ -142,7 +142,7 @@ Write(w, t) ==
 Fsync(w, t) == pc[w][t] = "Fsync" /\ Perform(w, t, FsSync(fs, LiveFd(w, t)))
 
 -----------------------------------------------------------------------------
-\* 4. COMPACTION BY RENAME.  The copy is always a new inode, because a crash could bring back what
+\* COMPACTION BY RENAME.  The copy is always a new inode, because a crash could bring back what
 \* the leftover of a dead worker once contained (D29).
 CreateCopy(w, t) ==
   /\ pc[w][t] = "CreateCopy"

@@ -5,7 +5,7 @@ The catalogue consists of the `.txt` files of this package and, in a checkout, o
 
     @ lychgate.core.dead_letters disk
 
-    without-fsync: Acknowledges a dead task that is only in the page cache.
+    no-fsync: Acknowledges a dead task that is only in the page cache.
       scenario add-dead
       in DeadLetters.add
       - self._fs.fsync(live)

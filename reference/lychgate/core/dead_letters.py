@@ -113,7 +113,7 @@ class DeadLetters:
             with closing(self._fs, live):
                 raise
 
-    # 2. TAIL REPAIR.
+    # TAIL REPAIR.
 
     def _repair_tail(self, live: int) -> None:
         """Cut off a torn line. The next line would otherwise join it, and fail its checksum."""
@@ -122,9 +122,9 @@ class DeadLetters:
         if end < size:
             self._fs.truncate(live, end)
 
-    # 3. APPEND is the Write and the Fsync in `add`.
+    # APPEND is the Write and the Fsync in `add`.
 
-    # 4. COMPACTION BY RENAME.
+    # COMPACTION BY RENAME.
 
     def _heal(self, lock: LockFile) -> None:
         """Move the complete lines to a new inode. A second fsync of the old one proves nothing."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import tomllib
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -25,16 +26,19 @@ class Switch:
     label: str
     effect: str
     """These sentences say what goes wrong, and why."""
-    model: str
-    """This model lacks the step."""
     mutant: Mutant
     """This patch of the core lacks the step. It names the conformance case that catches it."""
     suite_says: str = ""
     """These words are in the message of that case. A test requires them."""
     no_case: str = ""
     """These sentences say why no conformance case catches the patch."""
-    machine_model: str = "DeadLetterAlone"
-    """The Hypothesis machine follows the state graph of this correct model."""
+    machine_model: str = ""
+    """If this names a correct model, the switch shows how the Hypothesis machine fails on it."""
+
+    @property
+    def model(self) -> str:
+        """Return the model that has the same bug: `DeadLetterBrokenNoFsync` for `no-fsync`."""
+        return f"DeadLetterBroken{self.name.title().replace('-', '')}"
 
     @property
     def path(self) -> str:
@@ -100,8 +104,11 @@ class Chapter:
     """The pictures show the files whose names begin with one of these texts."""
     steps: Sequence[ChapterStep]
     exercise: Exercise
-    counterexample: str = ""
-    """The chapter shows the counterexample of this model where `before` says {counterexample}."""
+
+    @property
+    def counterexamples(self) -> list[str]:
+        """Return the models whose counterexamples take the place of `{MODEL}` in the Markdown."""
+        return re.findall(r"(?m)^\{(\w+)\}$", self.before + self.after)
 
     @property
     def actions(self) -> list[str]:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import argparse
 
 from dev.chapters import evidence, markdown
-from dev.chapters.chapter import ROOT, switches
+from dev.chapters.chapter import ROOT
 from lychgate_tools.ui import ExitCode, Progress, print_json
 
 EXAMPLE = """./dev chapters
@@ -20,12 +20,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--all",
         action="store_true",
-        help="run TLC and Hypothesis again for every switch, which takes some minutes",
+        help="run TLC and Hypothesis again for everything, which takes some minutes",
     )
 
 
 def run(args: argparse.Namespace) -> int:
-    needed = {*evidence.tlc_tasks(), *switches()}
+    needed = {*evidence.tlc_tasks(), *evidence.machine_switches()}
     entries = {name: it for name, it in evidence.load().items() if name in needed and not args.all}
     outdated = evidence.outdated(entries)
     with Progress("recording", len(outdated), "results") as progress:

@@ -2,7 +2,7 @@
 
 TLC computes the states of each story, and the counterexample of each broken model. The file keeps
 a digest of TLC's input next to each result, so a test can tell without Java whether the
-specification has changed since. Hypothesis finds and shrinks a failure for each broken core.
+specification has changed since. Hypothesis finds and shrinks a failure for some broken cores.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from dev import harness
-from dev.chapters.chapter import Chapter, chapters, switches
+from dev.chapters.chapter import Chapter, Switch, chapters, switches
 from lychgate_tools.check.spec_dir import own_spec
 from lychgate_tools.check.spec_text import without_comments
 from lychgate_tools.page.from_dead_letter import Behaviour
@@ -53,6 +53,11 @@ def save(entries: dict[str, Entry]) -> None:
     FILE.write_text(json.dumps(entries, indent=1, sort_keys=True) + "\n", encoding="utf-8")
 
 
+def machine_switches() -> dict[str, Switch]:
+    """Return the switches that show a failure of the Hypothesis machine."""
+    return {name: it for name, it in switches().items() if it.machine_model}
+
+
 def outdated(entries: dict[str, Entry]) -> dict[str, Callable[[], Entry]]:
     """Return a function for each entry that is missing or out of date, which records it anew."""
     stale: dict[str, Callable[[], Entry]] = {}
@@ -61,10 +66,10 @@ def outdated(entries: dict[str, Entry]) -> dict[str, Callable[[], Entry]]:
             stale[name] = partial(run_tlc, task)
     examples = [
         (it.mutant.name, it.machine_model, entries.get(name, {}).get("steps", []))
-        for name, it in switches().items()
+        for name, it in machine_switches().items()
     ]
     errors = harness.ask("replay", examples=examples)
-    for name, (bug, model, _), error in zip(switches(), examples, errors, strict=True):
+    for name, (bug, model, _), error in zip(machine_switches(), examples, errors, strict=True):
         if error != entries.get(name, {}).get("error"):
             stale[name] = partial(harness.ask, "shrink", bug=bug, model=model)
     return stale
@@ -79,7 +84,7 @@ def tlc_tasks() -> dict[str, TlcTask]:
     sources = spec.modules()
     modules = {name: sources[name] for name in ("DeadLetter", "DeadLetterBroken")}
     names = [it.model for it in switches().values()]
-    names += [it.counterexample for it in chapters() if it.counterexample]
+    names += [name for it in chapters() for name in it.counterexamples]
     tasks = {it.name: story(it, modules["DeadLetter"]) for it in chapters()}
     for model in map(spec.model, names):
         tasks[model.name] = TlcTask(modules, model.module, model.config)
@@ -128,8 +133,7 @@ def run_tlc(task: TlcTask) -> Entry:
         changed = {name: render(it) for name, it in state.values.items() if before.get(name) != it}
         states.append({"action": state.action, **changed})
         before = state.values
-    entry = {"digest": _digest(task), "violated": verdict.violated, "states": states}
-    return entry if verdict.trace else entry | {"distinct": verdict.distinct}
+    return {"digest": _digest(task), "violated": verdict.violated, "states": states}
 
 
 def behaviour(entry: Entry) -> Behaviour:

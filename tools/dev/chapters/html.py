@@ -1,16 +1,19 @@
-"""Writes the parts of a chapter that only the site has: the stepper, and the switch of each step.
+"""Writes the parts of a chapter that only the site has: the steppers, and the switches of steps.
 
-A switch is a checkbox, and the style sheet shows what follows it while it is checked.
+A switch is a checkbox. While it is checked, the style sheet shows the damage and the broken code in
+place of the step's picture and code.
 """
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 
 from dev.chapters import traces
 from dev.chapters.chapter import Chapter, Switch, switches
 from lychgate_conformance import frame
 from lychgate_tools.page import draw
+from lychgate_tools.page.figure import figure
 
 STYLE = draw.STYLE + Path(__file__).with_name("switch.css").read_text(encoding="utf-8")
 
@@ -21,22 +24,28 @@ def steps(chapter: Chapter) -> str:
     return draw.stepper(traces.story(chapter), extra)
 
 
-def counterexample(chapter: Chapter) -> str:
-    model = chapter.counterexample
-    return draw.stepper(traces.counterexample(model)) if model else ""
+def counterexample(model: str) -> str:
+    return draw.stepper(traces.counterexample(model))
 
 
 def _switch(switch: Switch) -> str:
     found = traces.consequences(switch)
-    trace = draw.stepper(found.counterexample) if found.counterexample else ""
-    calls = "".join(f"<li>{frame.text(call)}</li>" for call in found.shrunk)
+    damage, machine = found.counterexample.steps[-1], ""
+    trace = draw.stepper(replace(found.counterexample, verdict=""))
+    if found.shrunk:
+        calls = "".join(f"<li>{frame.text(call)}</li>" for call in found.shrunk)
+        machine = f"""<details><summary>What the Hypothesis machine says</summary>
+{draw.paragraph("said", traces.MACHINE)}
+<ol class="calls">{calls}</ol><p class="error">{frame.text(found.error)}</p></details>"""
     return f"""<div class="switch">
 <label><input type="checkbox" role="switch" autocomplete="off"> {frame.text(switch.label)}</label>
 <div class="consequences">
-{draw.paragraph("effect", switch.effect, "Broken on purpose.")}
-<h3>The gap in the code</h3>{"".join(map(draw.excerpt, found.gap))}
-<h3>TLC</h3>{draw.paragraph("said", found.tlc)}{trace}
-<h3>Hypothesis</h3>{draw.paragraph("said", found.hypothesis)}
-<ol class="calls">{calls}</ol><p class="error">{frame.text(found.error)}</p>
-<h3>The conformance suite</h3>{draw.paragraph("said", found.suite)}
+{draw.paragraph("violated", damage.violation, "✗")}
+<div class="sides"><div class="pictures">{figure(damage.files)}</div>
+<div class="code">{"".join(map(draw.excerpt, found.gap))}</div></div>
+{draw.paragraph("said", f"{switch.effect} {found.counterexample.verdict}")}
+<details><summary>How TLC gets to this picture</summary>{trace}</details>
+{machine}
+<details><summary>What the conformance suite says</summary>
+{draw.paragraph("said", found.suite)}</details>
 </div></div>"""

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from difflib import unified_diff
 from pathlib import PurePosixPath
 
@@ -22,10 +23,10 @@ def files() -> dict[str, str]:
     pages = {}
     for chapter, following in zip(chapters(), [*chapters()[1:], None], strict=True):
         steps = "\n\n".join(_steps(chapter, pictures))
-        shown = ""
-        if chapter.counterexample:
-            trace = traces.counterexample(chapter.counterexample)
-            shown = "\n\n".join(_counterexample(trace, chapter.counterexample, pictures))
+        shown = {
+            model: "\n\n".join(_counterexample(traces.counterexample(model), model, pictures))
+            for model in chapter.counterexamples
+        }
         onward = f"Next: [{following.title}]({following.name}.md). " if following else ""
         end = f"{onward}Back to [How it works](README.md)."
         parts = (_GENERATED.format(chapter.name), page(chapter, steps, shown), end)
@@ -33,23 +34,35 @@ def files() -> dict[str, str]:
     return pages | pictures
 
 
-def page(chapter: Chapter, steps: str, counterexample: str) -> str:
+def page(chapter: Chapter, steps: str, counterexamples: Mapping[str, str]) -> str:
     """Return the prose of a chapter around its steps, which the site shows in another way."""
-    before = chapter.before.replace("{counterexample}", counterexample)
-    parts = (f"# {chapter.title}", before, steps, chapter.after, *_exercise(chapter.exercise))
-    return "\n\n".join(part.strip() for part in parts)
+    parts = (f"# {chapter.title}", chapter.before, steps, chapter.after)
+    text = "\n\n".join(part.strip() for part in (*parts, *_exercise(chapter.exercise)))
+    for model, shown in counterexamples.items():
+        text = text.replace(f"{{{model}}}", shown)
+    return text
 
 
 def _steps(chapter: Chapter, pictures: dict[str, str]) -> Iterator[str]:
     steps = traces.story(chapter).steps
+    known: set[tuple[str, int]] = set()
     for number, (step, written) in enumerate(zip(steps, chapter.steps, strict=True), 1):
         yield f"### {number}. {_name(step)}"
         yield step.sentence
         yield _picture(step, f"{chapter.name}-{number}", pictures)
         for excerpt in step.excerpts:
-            yield from _code(excerpt)
+            is_known = (excerpt.path, excerpt.first) in known
+            yield from _code(_marked_lines(excerpt) if is_known and excerpt.marked else excerpt)
+            known.add((excerpt.path, excerpt.first))
         if written.switch:
             yield from _switch(switches()[written.switch], pictures)
+
+
+def _marked_lines(excerpt: Excerpt) -> Excerpt:
+    """Return only the lines that take the step, for a function that the chapter has shown."""
+    first, last = min(excerpt.marked), max(excerpt.marked)
+    lines = excerpt.lines[first - excerpt.first : last - excerpt.first + 1]
+    return replace(excerpt, first=first, lines=lines)
 
 
 def _name(step: Step) -> str:
@@ -81,30 +94,28 @@ def _switch(switch: Switch, pictures: dict[str, str]) -> Iterator[str]:
     found = traces.consequences(switch)
     yield f"<details><summary><b>{switch.label}</b></summary>"
     yield switch.effect
-    yield "**The gap in the code.**"
     for excerpt in found.gap:
         yield from _code(excerpt)
-    yield f"**TLC.** {found.tlc}"
-    if found.counterexample:
-        yield from _counterexample(found.counterexample, switch.model, pictures)
-    yield f"**Hypothesis.** {found.hypothesis}"
-    yield _fenced("text", [*found.shrunk, found.error])
+    yield from _counterexample(found.counterexample, switch.model, pictures)
+    if found.shrunk:
+        yield f"**Hypothesis.** {traces.MACHINE}"
+        yield _fenced("text", [*found.shrunk, found.error])
     yield f"**The conformance suite.** {found.suite}"
     yield "</details>"
 
 
 def _counterexample(trace: Trace, model: str, pictures: dict[str, str]) -> Iterator[str]:
-    """Yield a table of the steps that matter, and a picture of the last state."""
+    """Yield the damage with its picture, and then a table of the steps that matter."""
     rows = ["| state | step | what happens |", "| --- | --- | --- |"]
     for number, step in zip(trace.numbers(), trace.steps, strict=True):
         if step.is_shown and step.is_missing:
             rows.append(f"| **missing** | ~~`{step.action}`~~ | *{step.sentence}* |")
         elif step.is_shown:
             rows.append(f"| {number} | `{step.action}` | {step.sentence} |")
-    yield "\n".join(rows)
-    yield f"**✗** {trace.steps[-1].violation} The picture shows the last state."
+    yield f"**✗** {trace.steps[-1].violation} {trace.verdict}"
     yield _picture(trace.steps[-1], model, pictures)
-    yield f"`{trace.command} --full` prints all steps."
+    yield f"TLC gets to this picture as follows (`{trace.command}`):"
+    yield "\n".join(rows)
 
 
 def _exercise(exercise: Exercise) -> Iterator[str]:

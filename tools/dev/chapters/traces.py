@@ -6,12 +6,17 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from itertools import accumulate
 
-from dev.chapters import evidence, excerpts
+from dev.chapters import evidence, excerpts, file_systems
 from dev.chapters.chapter import Chapter, Switch
 from lychgate_conformance.harness.case import case_of
 from lychgate_tools.page import from_dead_letter
 from lychgate_tools.page.from_dead_letter import MODULE_PATH, Behaviour
 from lychgate_tools.page.trace import Excerpt, Step, Trace
+
+MACHINE = (
+    "The machine takes random steps of the specification in the broken code. It shrinks the "
+    "failure to these steps, and the last line says how the code then differs."
+)
 
 
 @dataclass(frozen=True)
@@ -19,10 +24,9 @@ class Consequences:
     """What each of the three checks says about a switch. The sentences may contain `code`."""
 
     gap: Sequence[Excerpt]
-    tlc: str
-    counterexample: Trace | None
-    hypothesis: str
+    counterexample: Trace
     shrunk: Sequence[str]
+    """These steps fail in the Hypothesis machine. Only a few switches show them."""
     error: str
     suite: str
 
@@ -54,37 +58,20 @@ def whole_story(chapter: Chapter) -> tuple[Step, ...]:
 
 
 def counterexample(model: str) -> Trace:
+    """Return TLC's counterexample. Its verdict says on which file systems it can happen."""
     entry = evidence.load()[model]
     behaviour, module = evidence.behaviour(entry), excerpts.source(MODULE_PATH)
-    return from_dead_letter.counterexample(model, behaviour, module, entry["violated"])
+    trace = from_dead_letter.counterexample(model, behaviour, module, entry["violated"])
+    return replace(trace, verdict=file_systems.where(behaviour, entry["violated"]))
 
 
 def consequences(switch: Switch) -> Consequences:
-    entries = evidence.load()
-    model, failure = entries[switch.model], entries[switch.name]
-    if model["violated"]:
-        tlc = (
-            f"TLC finds that the model `{switch.model}` violates `{model['violated']}`. "
-            f"Its counterexample has {len(model['states'])} states. TLC looks for a short one, so "
-            "its workers and failures may differ from those of this chapter's story."
-        )
-    else:
-        tlc = (
-            f"TLC finds no counterexample: the guarantees hold in all {model['distinct']:,} "
-            f"states of the model `{switch.model}`."
-        )
-    hypothesis = (
-        "The Hypothesis machine notices that the code no longer takes the steps of the "
-        "specification. It shrinks the failure to these calls of its rules. The last line says how "
-        "the code then differs from the specification."
-    )
+    failure = evidence.load().get(switch.name, {})
     return Consequences(
         gap=excerpts.gap(switch),
-        tlc=tlc,
-        counterexample=counterexample(switch.model) if model["violated"] else None,
-        hypothesis=hypothesis,
-        shrunk=failure["steps"],
-        error=failure["error"],
+        counterexample=counterexample(switch.model),
+        shrunk=failure.get("steps", ()),
+        error=failure.get("error", ""),
         suite=switch.no_case or _case(switch),
     )
 

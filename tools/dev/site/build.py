@@ -2,7 +2,7 @@
 
     index.html      README.md
     guide.html      docs/guide.md, and so on
-    1-lock.html     and the other chapters, with the steppers of `dev.chapters`
+    1-append.html   and the other chapters, with the steppers of `dev.chapters`
     lessons.html    and other pages that are made from data (`learn.py`)
     source/…        files and directories of the checkout that the pages link to, as text
     images/…        the pictures that they show
@@ -118,11 +118,11 @@ class _Linked:
 
 def _chapter(source: str, chapter: Chapter, shown: _Linked) -> Page:
     """Return the page of a chapter, which has steppers where its Markdown has lists of steps."""
-    steppers = {"<!--steps-->": html.steps(chapter), "<!--trace-->": html.counterexample(chapter)}
-    page = _page(source, markdown.page(chapter, *steppers), shown)
-    body = page.body
-    for place, stepper in steppers.items():
-        body = body.replace(place, stepper)
+    places = {model: f"<!--{model}-->" for model in chapter.counterexamples}
+    page = _page(source, markdown.page(chapter, "<!--steps-->", places), shown)
+    body = page.body.replace("<!--steps-->", html.steps(chapter))
+    for model, place in places.items():
+        body = body.replace(place, html.counterexample(model))
     body = f"<style>{html.STYLE}</style>{body}<script>{draw.SCRIPT}</script>"
     *prose, _exercise = page.sections  # The search must not give the solution away.
     steps = [Section("", step.name, 3, [step.sentence, *step.code]) for step in chapter.steps]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
@@ -17,8 +16,6 @@ from lychgate_conformance import frame
 from lychgate_tools.check.spec_dir import locate
 from lychgate_tools.page import draw, from_dead_letter
 from lychgate_tools.tlc.values import parse
-
-CHAPTERS = Path(__file__).parents[3] / "docs" / "how-it-works"
 
 _STYLE = Path(__file__).with_name("page.css").read_text(encoding="utf-8")
 _LOOKS = {
@@ -45,10 +42,8 @@ class Part(NamedTuple):
     report: str
 
 
-def render(
-    reports: Reports, parts: Sequence[Part], verdict: str, left_out: str, directory: Path
-) -> str:
-    """Return the page. Its links work if it is saved in `directory`, next to the reports."""
+def render(reports: Reports, parts: Sequence[Part], verdict: str, left_out: str) -> str:
+    """Return the page. Its links work if it is saved next to the reports."""
     table = rows(reports)
     statuses = {it.status for row in table for it in row.verdicts}
     tone = "good" if statuses == {Status.PASSED} else "note"
@@ -64,10 +59,10 @@ def render(
 <p class="quiet">This run ended on {time.strftime("%Y-%m-%d at %H:%M %Z")}.</p>
 <table class="verdicts">
 <thead><tr><th scope="col">protocol</th>{heads}</tr></thead>
-{"".join(_row(row, reports.tlc, directory) for row in table)}
+{"".join(_row(row, reports.tlc) for row in table)}
 </table>
 <p class="quiet">The protocols work together, and they share guarantees. So one bug can make
-several rows fail.</p>
+several rows fail. <code>./dev site site/</code> builds the pages that explain each protocol.</p>
 {"".join(_failures(reports))}
 <h2>What this run left out</h2>
 <ul>{"".join(f"<li>{draw.marked_up(it)}</li>" for it in _omissions(reports, left_out))}</ul>
@@ -78,13 +73,12 @@ several rows fail.</p>
     return frame.page("lychgate: the verdicts of ./run", body, draw.STYLE + _STYLE)
 
 
-def _row(row: Row, tlc: Report | None, directory: Path) -> str:
+def _row(row: Row, tlc: Report | None) -> str:
     cells = "".join(map(_cell, CHECKS, row.verdicts))
     if row.protocol is None:
         about = "<small>These checks belong to no single protocol.</small>"
         return f'<tbody><tr><th scope="row">{row.name}{about}</th>{cells}</tr></tbody>\n'
-    chapter = quote(os.path.relpath(CHAPTERS / row.protocol.chapter, directory.resolve()))
-    head = f'<a href="{chapter}">{row.name}</a><small>{row.protocol.purpose}</small>'
+    head = f"{row.name}<small>{row.protocol.purpose}</small>"
     broken = _broken_design(row.protocol, tlc) if tlc else ""
     return f'<tbody><tr><th scope="row">{head}</th>{cells}</tr>{broken}</tbody>\n'
 

@@ -10,8 +10,6 @@ MODEL = "DeadLetter"
 
 class Protocol(NamedTuple):
     name: str
-    chapter: str
-    """The name of the protocol's page in docs/how-it-works/."""
     purpose: str
     guarantees: tuple[str, ...]
     """The properties of `MODEL` that rest on this protocol."""
@@ -26,8 +24,7 @@ class Protocol(NamedTuple):
 
 PROTOCOLS = (
     Protocol(
-        name="1. Lock",
-        chapter="1-lock.md",
+        name="Lock",
         purpose="It keeps two workers from changing the dead-letter file at the same time.",
         guarantees=("OneAtATime", "NoLoss"),
         detailed_model="MCLock",
@@ -36,8 +33,7 @@ PROTOCOLS = (
         cases=("L1-RACE-001", "L5-ADD-001", "L5-REM-001"),
     ),
     Protocol(
-        name="2. Tail repair",
-        chapter="2-tail-repair.md",
+        name="Tail repair",
         purpose="It keeps the half line of a killed writer from spoiling the next record.",
         guarantees=("NoLoss",),
         detailed_model="MCDeadTasks",
@@ -46,8 +42,7 @@ PROTOCOLS = (
         cases=("L0-DMG-004", "L2-CUT-001"),
     ),
     Protocol(
-        name="3. Append",
-        chapter="3-append.md",
+        name="Append",
         purpose="It keeps a power cut from losing a record that was acknowledged.",
         guarantees=("NoLoss",),
         detailed_model="MCDeadTasks",
@@ -56,8 +51,7 @@ PROTOCOLS = (
         cases=("L1-KILL-002", "L3-DLQ-001"),
     ),
     Protocol(
-        name="4. Compaction by rename",
-        chapter="4-compaction.md",
+        name="Compaction by rename",
         purpose="It keeps a power cut from undoing a removal, or from losing the other records.",
         guarantees=("NoLoss", "RemovalStays", "RemovedStaysAway"),
         detailed_model="MCDeadTasks",
@@ -66,8 +60,7 @@ PROTOCOLS = (
         cases=("L1-KILL-003", "L3-DLQ-002"),
     ),
     Protocol(
-        name="5. Handoff",
-        chapter="5-handoff.md",
+        name="Handoff",
         purpose="It keeps a crash from losing a task on its way from the log to the dead letters.",
         guarantees=("NoLoss", "TasksAreKept", "TasksStayPut"),
         detailed_model="Wal",

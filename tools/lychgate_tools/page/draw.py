@@ -32,7 +32,7 @@ def page(trace: Trace) -> str:
 def stepper(trace: Trace, extra: Mapping[int, str] = {}) -> str:
     """Return HTML in which the reader steps through a trace.
 
-    `extra` maps the index of a step to HTML that ends its panel, and may hold further steppers.
+    `extra` maps the index of a step to HTML that follows its heading, and may hold steppers.
     """
     numbers = trace.numbers()
     total = sum(number is not None for number in numbers)
@@ -128,10 +128,10 @@ def _panel(step: Step, number: int | None, total: int, extra: str) -> str:
         pictures += f"<details><summary>Other files</summary>{figure(others)}</details>"
     code = "".join(excerpt(one) for one in step.excerpts)
     return f"""<div class="panel {_classes(step)}">
-<p class="place"><small>{place}</small> {_name(step)}</p>
+<p class="place"><small>{place}</small> {_name(step)}</p>{extra}
 {paragraph("sentence", step.sentence)}{paragraph("violated", step.violation, "✗")}
 <div class="sides"><div class="pictures">{pictures}</div><div class="code">{code}</div></div>
-{extra}</div>"""
+</div>"""
 
 
 def paragraph(kind: str, sentence: str, lead: str = "") -> str:

@@ -7,7 +7,7 @@ correct program as well. A step that only the correct program has is shown as mi
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence, Set
 from dataclasses import replace
 from itertools import combinations, pairwise
 from typing import Any, NamedTuple
@@ -272,7 +272,9 @@ class _CorrectDesign:
 
 def _files(state: State) -> tuple[File, ...]:
     """Return the files of a state: the dead letters, the temporary file, the lock and each WAL."""
-    survivors = [Survivor(_content(it), _is_bad(it, state)) for it in _in_order(state)]
+    survivors = [
+        Survivor(_content(it), breaks_a_guarantee(it["recs"], state)) for it in _in_order(state)
+    ]
     note = "an fsync of it has failed" if state["spoiled"] else ""
     if state["old"]:
         note = "its rename is not durable yet"
@@ -290,11 +292,11 @@ def _content(file: Mapping[str, Any]) -> Content:
     return (*records, Piece("torn", "tail")) if file["torn"] else tuple(records)
 
 
-def _is_bad(file: Mapping[str, Any], state: State) -> bool:
-    """Return True if NoLoss or RemovalStays forbids that a power cut leaves this file."""
+def breaks_a_guarantee(records: Set[str], state: State) -> bool:
+    """Return True if NoLoss or RemovalStays forbids that a power cut leaves these records."""
     returning = [caller for caller, todo in state["todo"].items() if todo == ("Unlock",)]
     removed = {task for caller in returning for task in state["job"][caller]["drop"]}
-    return bool(_at_risk(state) - file["recs"] or removed & file["recs"])
+    return bool(_at_risk(state) - records or removed & records)
 
 
 def _at_risk(state: State) -> set[str]:
