@@ -228,8 +228,9 @@ def _test(place: Path, words: list[str], **variables: str) -> tuple[int, list[st
         (["lock"], "not slow", "-k lock"),
         (["lock", "-x"], "not slow", "-k lock -x"),
         (["--all", "lock or wal"], "(slow or not slow)", "-k lock or wal"),
-        (["go"], "not slow", "go"),
-        (["go::test_it"], "not slow", "go::test_it"),
+        (["go"], "not slow", "-k go"),  # A file has this name, as a folder is called `spec`.
+        (["model_tests/sql"], "not slow", "model_tests/sql"),
+        (["go.py::test_it"], "not slow", "go.py::test_it"),
     ],
 )
 def test_a_pattern_selects_tests(place: Path, words: list[str], marks: str, passed_on: str) -> None:
