@@ -23,6 +23,11 @@ File = Fn
 """A member of the set `File` of DeadLetter.tla."""
 
 
+def text(length: int) -> str:
+    """Return a text of this many awkward characters."""
+    return (AWKWARD * length)[length % len(AWKWARD) :][:length].ljust(length, "a")
+
+
 def task_of(task_id: str) -> str:
     return task_id.rpartition("/")[2]
 

@@ -19,7 +19,7 @@ from unittest import mock
 import pytest
 from hypothesis.stateful import invariant
 
-from derived.disk_files import AWKWARD
+from derived.disk_files import text
 from derived.sql_wire import TROUBLES, Hook, Point, Trouble, sqlite_directory, tap
 from harness.twin import State, Twin, action
 from harness.walk import run_examples, walk_every_edge
@@ -85,7 +85,7 @@ class SqlStore(Twin):
         self.backend, self.pool = self.database.backend, self.database.backend._pool
         self.store = self.backend.as_store(SystemClock())
         # An id is this text and the task's number. A claim is overdue after two ticks.
-        self.text = AWKWARD[: self.draw(0, len(AWKWARD))]
+        self.text = text(self.draw(0, 12))
         self.tick_s = self.random.randint(HEARTBEAT_S + 100, LEASE_S - 100)
         self.claims: dict[Thread, Claim | None] = {}
         self.late: list[Callable[[], object]] = []
@@ -190,7 +190,7 @@ class SqlStore(Twin):
     def operators_see_the_tables(self) -> None:
         stored, limit = len(rows_of(self.state)), self.random.randint(1, 3)
         assert self.backend.depth()[:2] == (stored, stored), "depth is wrong"
-        assert self.backend.backlog(limit) == min(stored, limit), "the backlog is wrong"
+        assert self.store.backlog(limit) == min(stored, limit), "the backlog is wrong"
         dead = self.backend.list_dead_tasks()
         for task in self.model.constant("Tasks"):
             listed = [it for it in dead if it.task_id == self.id_of(task)]

@@ -1,8 +1,8 @@
-"""Check core/wal.py against spec/wal/Wal.tla.
+"""The twin of spec/wal/Wal.tla, which runs the methods of `Disk` for waiting tasks.
 
 There is a rule for each action and an invariant for each guarantee. TLC's state graph says which
-steps are allowed, and which state follows. A rule takes the same step in the core, on a simulated
-file system, and the core must then be in that state. Nothing here models the protocol again.
+steps are allowed, and which state follows. A rule takes the same step in `Disk`, on a simulated
+file system, which must then be in that state. Nothing here models the protocol again.
 harness/twin.py explains `@action`.
 """
 
@@ -29,35 +29,37 @@ class Wal(Twin):
     }
 
     def set_up(self) -> None:
-        self.system = System(self.state["me"])
-        self.clean_up.callback(self.system.close)
+        self.system = System(self)
 
-    # THE CALLS. Each begins a call of the core, which stops before its first step.
+    # THE CALLS. Each begins a call of `Disk`, which stops before its first step.
 
     @action
     def add(self, worker: str, task: str, is_full: bool) -> None:
-        self.system.workers[worker].append(f"add:{task}:payload", is_full)
+        self.system.add(worker, task, is_full)
 
     @action
     def remove(self, worker: str, task: str, is_full: bool) -> None:
-        self.system.workers[worker].append(f"rem:{task}", is_full)
+        self.system.remove(worker, task, is_full)
 
     @action
     def sync(self, worker: str) -> None:
-        caller = self.system.workers[worker]
-        caller.begin(caller.wal.sync)
+        self.system.workers[worker].sync()
 
     @action
     def close(self, worker: str) -> None:
         caller = self.system.workers[worker]
-        caller.begin(caller.wal.close)
+        caller.begin(caller.disk.close)
+
+    @action
+    def go_on(self, worker: str) -> None:
+        """The call of `Disk` already stands before this step. It drops the error of the last."""
+        self.system.workers[worker].must_raise = False
 
     @action
     def adopt(self, worker: str, file: int) -> None:
-        caller = self.system.workers[worker]
-        caller.begin(lambda: caller.wal.adopt(self.system.path(file)))
+        self.system.adopt(worker, file)
 
-    # 1. APPEND. Here and below, `step` lets the core run until its next step begins.
+    # 1. APPEND. Here and below, `step` lets the code run until its next step begins.
 
     @action
     def write(self, worker: str) -> None:
@@ -108,8 +110,6 @@ class Wal(Twin):
 
     @action
     def claim(self, worker: str) -> None:
-        if orphan := self.state["me"][worker]["job"]["orphan"]:
-            self.system.workers[worker].must_adopt = self._specified(orphan).now
         self.system.workers[worker].step()
 
     @action
@@ -126,7 +126,9 @@ class Wal(Twin):
     def fail(self, worker: str) -> None:
         caller, me = self.system.workers[worker], self.before["me"][worker]
         # A call does not raise if it has done its work and only fails to delete a file.
-        has_adopted = me["job"]["call"] == "adopt" and not me["job"]["orphan"]
+        # Neither does it raise for an orphan that another worker has deleted.
+        is_orphan_gone = me["job"]["orphan"] not in self.state["dir"]["now"]
+        has_adopted = me["job"]["call"] == "adopt" and is_orphan_gone
         caller.must_raise |= not has_adopted and me["todo"][0] != "Discard"
         caller.fail(is_injected=self.state["faults"] > self.before["faults"])
 
@@ -142,7 +144,7 @@ class Wal(Twin):
     def meddle(self, worker: str) -> None:
         self.system.delete(self.state["me"][worker]["held"][-1])
 
-    # THE CORE IS IN THE STATE OF THE SPECIFICATION.
+    # THE CODE IS IN THE STATE OF THE SPECIFICATION.
 
     @invariant()
     def workers_match_their_memory(self) -> None:
@@ -150,9 +152,12 @@ class Wal(Twin):
             me = self.state["me"][name]
             step = me["todo"][0] if me["todo"] else None
             call = worker.next_call and worker.next_call.name
-            assert call == FIRST_CALL.get(step or ""), f"{name} calls {call} in place of {step}"
+            if step is None and me["later"]:
+                assert call is not None, f"{name} returns in place of calling {me['later'][0]}"
+            else:
+                assert call == FIRST_CALL.get(step or ""), f"{name} calls {call} in place of {step}"
             assert worker.waiting() == me["waiting"], f"{name} has the tasks {worker.waiting()}"
-            if step is None:
+            if call is None:
                 assert worker.wal.needs_rewrite == me["stale"], f"stale of {name} differs"
             log = self.system.path(me["held"][-1]) if me["held"] else None
             assert worker.wal.own_path == log, f"{name} appends to another file"
@@ -163,15 +168,18 @@ class Wal(Twin):
 
     @invariant()
     def files_match_the_variables(self) -> None:
-        disk = self.system.disk()
+        disk = self.system.logs()
         assert _fits(disk.dir, Members(**self.state["dir"])), f"dir is {disk.dir}"
         for file, tasks in disk.file.items():
             assert _fits(tasks, self._specified(file)), f"file[{file}] is {tasks}"
-        for worker in self.system.workers.values():
-            paths = {self.system.path(file) for file in disk.dir.now}
-            assert set(worker.wal.paths()) == paths, "a worker lists other logs"
 
-    # THE GUARANTEES. They inspect the core, and take only the acknowledgements from the graph.
+    @invariant()
+    def depth_counts_the_tasks_of_all_logs(self) -> None:
+        tasks = {task for file in self.state["dir"]["now"] for task in self._specified(file).now}
+        depth = next(iter(self.system.workers.values())).disk.depth()
+        assert depth[:2] == self.system.depth(tasks), f"depth returns {depth}"
+
+    # THE GUARANTEES. They inspect the code, and take only the acknowledgements from the graph.
 
     @invariant()
     def added_survives_kill(self) -> None:
@@ -195,7 +203,7 @@ class Wal(Twin):
 
     @invariant()
     def log_matches_memory(self) -> None:
-        disk = self.system.disk()
+        disk = self.system.logs()
         for name, worker in self.system.workers.items():
             if worker.call is None and not worker.wal.needs_rewrite:
                 logs = self.system.locked_by(name)
@@ -215,7 +223,7 @@ class Wal(Twin):
         `when` is "now", or "least" for the tasks that survive every power cut, or "most" for those
         that survive some power cut.
         """
-        disk = self.system.disk()
+        disk = self.system.logs()
         return {task for file in getattr(disk.dir, when) for task in getattr(disk.file[file], when)}
 
 
@@ -226,10 +234,17 @@ def _fits(real: Members, specified: Members) -> bool:
     )
 
 
-@pytest.mark.parametrize("model", ["Wal", "WalRace", "WalTasks"])
+@pytest.mark.parametrize(
+    "model", ["Wal", "WalRace", pytest.param("WalTasks", marks=pytest.mark.slow)]
+)
 def test_every_edge(model: str) -> None:
     walk_every_edge(Wal, model)
 
 
+@pytest.mark.slow
+def test_random_behaviours_with_two_faults() -> None:
+    run_examples(Wal, "WalTwoFaults", examples=300)
+
+
 def test_random_behaviours() -> None:
-    run_examples(Wal, "Wal", examples=50)
+    run_examples(Wal, "WalTasks", examples=100)

@@ -6,7 +6,7 @@
 (* worker has all its tasks in memory, so it recovers from every error in  *)
 (* the same way: it writes them to a new file.                             *)
 (*                                                                         *)
-(* The code is core/wal.py, and test_wal.py checks that it takes these     *)
+(* The code is core/wal.py, and test_wal.py checks that Disk takes these   *)
 (* steps.  A step includes the reads and closes that follow its system     *)
 (* call.  README.md says why that is sound, and what this module leaves    *)
 (* out.                                                                    *)
@@ -47,6 +47,7 @@ Files == 1..MaxFiles
 NoJob == [call |-> "none", tasks |-> {}, orphan |-> 0]
 Fresh == [todo    |-> << >>,  \* the steps that the current call has left
           job     |-> NoJob,  \* that call and its arguments
+          later   |-> << >>,  \* the calls of the log that the same call of Disk still makes
           new     |-> 0,      \* a file that the worker has created, and not yet locked
           held    |-> << >>,  \* its files, of which the last one takes the appends
           waiting |-> {},     \* its tasks
@@ -95,23 +96,29 @@ RewriteSteps(w) == LET steps == Rewrite(Len(me[w].held))
                    IN  IF me[w].waiting = {} THEN Lacking(steps, "Copy") ELSE steps
 IfStale(w, isFull) == IF me[w].stale \/ isFull THEN RewriteSteps(w) ELSE << >>
 SyncSteps(w) == IF me[w].stale THEN RewriteSteps(w) ELSE Flush
-Call(w, name, tasks, steps) ==
-  /\ me[w].todo = << >> /\ told' = Retold(tasks, "open") /\ UNCHANGED <<stored, faults, twins>>
-  /\ Becomes(w, [me[w] EXCEPT !.todo = steps, !.stale = FALSE,
+IsIdle(w) == me[w].todo = << >> /\ me[w].later = << >>
+Begin(w, name, tasks, steps, later) ==
+  /\ told' = Retold(tasks, "open") /\ UNCHANGED <<stored, faults, twins>>
+  /\ Becomes(w, [me[w] EXCEPT !.todo = steps, !.later = later, !.stale = FALSE,
                               !.job = [NoJob EXCEPT !.call = name, !.tasks = tasks]])
-ReturnAtOnce(w) == me[w].todo = << >> /\ UNCHANGED vars
+Call(w, name, tasks, steps) == IsIdle(w) /\ Begin(w, name, tasks, steps, << >>)
+ReturnAtOnce(w) == IsIdle(w) /\ UNCHANGED vars
 
 Add(w, t, isFull) == /\ w \in Adders /\ told[t] = "new"
                      /\ Call(w, "add", {t}, IfStale(w, isFull) \o <<"Write">>)
 Remove(w, t, isFull) == /\ t \in me[w].waiting
                         /\ Call(w, "remove", {t}, IfStale(w, isFull) \o <<"Write">>)
 Sync(w) == IF me[w].held = << >> THEN ReturnAtOnce(w) ELSE Call(w, "sync", {}, SyncSteps(w))
+\* Disk syncs the log before it closes it, so that closing is a second attempt to save the tasks.
 Close(w) == IF me[w].held = << >> THEN ReturnAtOnce(w)
-            ELSE LET last == IF me[w].waiting = {} THEN <<"Discard">> ELSE << >>
-                 IN  Call(w, "close", {}, SyncSteps(w) \o last)
+            ELSE IsIdle(w) /\ Begin(w, "sync", {}, SyncSteps(w), <<"close">>)
+GoOn(w) == /\ me[w].todo = << >> /\ me[w].later # << >>
+           /\ LET name == Head(me[w].later)
+                  last == IF name = "close" /\ me[w].waiting = {} THEN <<"Discard">> ELSE << >>
+              IN  Begin(w, name, {}, SyncSteps(w) \o last, Tail(me[w].later))
 Adopt(w, f) == /\ w \in Adopters /\ f \notin LockedBy(w)
                /\ IF f \notin dir.now THEN ReturnAtOnce(w)
-                  ELSE /\ me[w].todo = << >> /\ UNCHANGED <<stored, faults, History>>
+                  ELSE /\ IsIdle(w) /\ UNCHANGED <<stored, faults, History>>
                        /\ Becomes(w, [me[w] EXCEPT !.todo = <<"Claim">>,
                                                    !.job.call = "adopt", !.job.orphan = f])
 
@@ -183,13 +190,17 @@ Damage(step) == CASE step \in {"Write", "Copy", "Merge"} -> "torn"
 MustFail(w) == \/ At(w, "Create") /\ Unused = {}
                \/ Damage(Head(me[w].todo)) = "spoiled" /\ ~IsReachable(LogOf(w))
 AfterError(m) == [m EXCEPT !.stale = TRUE, !.flaw = Damage(Head(m.todo))]
+IsDisplaced(w) == At(w, "Fsync") /\ me[w].job.call = "sync" /\ ~IsReachable(LogOf(w))
 \* A system call fails, and the call ends.  The worker first deletes a log that it has only begun.
+\* If a sync finds that the log was deleted, Disk syncs again, which writes a new one.
 Fail(w) ==
   /\ me[w].todo # << >> /\ UNCHANGED <<stored, told>>
   /\ IF MustFail(w) THEN UNCHANGED faults ELSE Happens("Fail")
   /\ Becomes(w, CASE At(w, "Claim") -> AfterCall(me[w])
                   [] Head(me[w].todo) \in {"Copy", "FsyncCopy", "FsyncName"} ->
                        [AfterError(me[w]) EXCEPT !.todo = <<"Discard">>]
+                  [] IsDisplaced(w) ->
+                       [AfterCall(AfterError(me[w])) EXCEPT !.later = <<"sync">> \o @]
                   [] OTHER -> AfterCall(AfterError(me[w])))
   /\ twins' = IF At(w, "FsyncMerge") \/ me[w].job.call = "close"
               THEN twins \cup InTwoFiles(w) ELSE twins
@@ -206,12 +217,12 @@ PowerCut(names, left) ==
       /\ twins' = twins \cup UNION {InTwoFiles(w) : w \in Workers}
       /\ told' = Retold({t \in Tasks : told[t] \in {"added", "removed"}}, "open")
 \* Another program deletes the log between two calls.  Nothing is safe until the next sync.
-Meddle(w) == /\ Happens("Meddle") /\ me[w].todo = << >> /\ me[w].held # << >>
+Meddle(w) == /\ Happens("Meddle") /\ IsIdle(w) /\ me[w].held # << >>
              /\ LogOf(w) \in dir.now
              /\ dir' = Minus(dir, {LogOf(w)}) /\ told' = Retold(me[w].waiting, "open")
              /\ UNCHANGED <<file, me, twins>>
 
-Step(w) == \/ Write(w) \/ Fsync(w)
+Step(w) == \/ Write(w) \/ Fsync(w) \/ GoOn(w)
            \/ Create(w) \/ Own(w) \/ Copy(w) \/ FsyncCopy(w) \/ FsyncName(w)
            \/ Unlink(w) \/ FsyncDeletion(w) \/ Discard(w)
            \/ Claim(w) \/ Merge(w) \/ FsyncMerge(w)
