@@ -103,3 +103,17 @@ def test_a_checker_in_the_same_directory(place: Path, capfd: pytest.CaptureFixtu
     program = [sys.executable, "-S", "-c", ADD.format(journal=5)]
     assert main(["crash", "--check", "./check", "--", *program]) == 0
     assert "No damage was found" in capfd.readouterr().out
+
+
+def test_a_server_that_the_checker_leaves_behind_is_not_waited_for(place: Path) -> None:
+    Path("journal").write_text("old")
+    program = [sys.executable, "-S", "-c", ADD.format(journal=5)]
+    assert main(["crash", "--check", "sh -c 'sleep 3600 & test -s journal'", "--", *program]) == 0
+
+
+def test_a_checker_that_is_killed_finds_no_damage(
+    place: Path, capfd: pytest.CaptureFixture[str]
+) -> None:
+    checker = "import os\nif os.path.exists('tmp'): os.kill(os.getpid(), 9)"
+    assert main(_crash(place, ADD.format(journal=5), checker)) == 2
+    assert "the checker was killed" in capfd.readouterr().err

@@ -162,6 +162,8 @@ def test_sqlite_raises_no_false_alarm(place: Path, capfd: pytest.CaptureFixture[
         (["crash"], 4, "name the program after `--`"),
         (["crash", "--", "no-such-program"], 4, "'no-such-program' was not found"),
         (["crash", "--files", "nowhere", "--", "true"], 4, "is not a directory"),
+        (["crash", "--states", "1", "--", "true"], 4, "--states needs a checker"),
+        (["crash", "--keep", "f/kept", "--", "true"], 4, "cannot be created"),
         (["crash", "--success", "(", "--", "true"], 4, "is not a regular expression"),
         (
             ["crash", "--check", "no-such-checker", "--", "true"],

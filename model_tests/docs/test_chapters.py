@@ -186,4 +186,5 @@ def test_the_exercise_has_the_result_of_its_solution(chapter: Chapter, tmp_path:
     (tmp_path / "spec" / exercise.module).write_text(exercise.solved(), encoding="utf-8")
     command = [sys.executable, "-m", "lychgate_tools.cli", "check", "--trace", exercise.model]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
-    assert re.search(rf"(?m)^{exercise.model} .* {exercise.verdict} ", done.stdout), done.stderr
+    violated = exercise.verdict.removeprefix("violates ")
+    assert f"`{violated}` is violated" in done.stdout, done.stdout + done.stderr

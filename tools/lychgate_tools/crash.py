@@ -136,14 +136,20 @@ def _mistake(args: argparse.Namespace) -> str:
             return f"the checker {args.check!r} cannot be split into words: {error}"
         if not words or shutil.which(words[0]) is None:
             return f"the checker {args.check!r} was not found, or is not executable"
-    elif args.stays:
-        return "--stays needs a checker. Name one with --check."
+    elif args.stays or args.states:
+        return f"{'--stays' if args.stays else '--states'} needs a checker. Name one with --check."
     if not args.adapter:
         return "name the program after `--`: lychgate crash -- ./save"
     if shutil.which(args.adapter[0]) is None:
         return f"the program {args.adapter[0]!r} was not found, or is not executable"
     if not Path(args.files).expanduser().is_dir():
         return f"{args.files} is not a directory. Give --files the directory that the program uses."
+    if args.keep:
+        try:
+            Path(args.keep).mkdir(mode=0o700, parents=True)
+            Path(args.keep).rmdir()
+        except OSError as error:
+            return f"{args.keep} cannot be created: {error.strerror}. Give --keep another name."
     return ""
 
 
@@ -157,7 +163,7 @@ def _measure(args: argparse.Namespace) -> int:
             with CommandChecker(shlex.split(args.check), files, args.stays) as checker:
                 verdict = judge_by(checker, done, model, args.states, progress.update)
         else:
-            verdict = judge(done, model, args.states, progress.update)
+            verdict = judge(done, model, progress.update)
     _keep(args, done, verdict)
     (print_json if args.json else _print)(_as_json(args, done, verdict))
     if verdict.findings:
@@ -197,7 +203,7 @@ def _as_json(args: argparse.Namespace, done: ProgramRun, verdict: CrashVerdict) 
         "sampled": str(verdict.coverage),
         "not_judged": verdict.not_judged,
         "notes": list(dict.fromkeys(verdict.notes)),
-        "exit_code": done.exit_code,
+        "program_exit_code": done.exit_code,
     }
 
 

@@ -155,12 +155,9 @@ class CommandChecker:
             timer = threading.Timer(LIMIT_S, _kill, [process])
             timer.start()
             process.wait()
-            has_timed_out = timer.finished.is_set() or process.returncode == -signal.SIGKILL
             timer.cancel()
             _kill(process)  # Its children must not outlive the crash state.
             self._running.discard(process)
-            if has_timed_out:
-                return f"the checker was killed, or did not end within {LIMIT_S:g} s"
             return _last_words(process, output) if process.returncode else ""
 
     def _ask(self, question: Question, place: Path) -> str:
@@ -189,7 +186,7 @@ class CommandChecker:
             directory = Path.cwd() if self._stays else place
             env, request = _environment(question, place), _request(question, place)
             events = trace_checker(
-                self._words, place, directory, env, request if self._stays else ""
+                self._words, directory, env, request if self._stays else "", LIMIT_S
             )
         calls = (it for it in events if isinstance(it, Syscall) and it.worked)
         paths = (Path(descriptor_of(it.answer).path) for it in calls if it.name.startswith("open"))
@@ -215,6 +212,11 @@ def _kill(process: subprocess.Popen[bytes]) -> None:
 def _last_words(process: subprocess.Popen[bytes], output: IO[bytes]) -> str:
     output.seek(0)
     lines = output.read().decode("utf-8", "replace").strip().splitlines()
+    if process.returncode == -signal.SIGKILL:
+        raise NotMeasured(
+            f"the checker was killed, or did not end within {LIMIT_S:g} s. If a program that hangs "
+            "counts as damage, let the checker start it with `timeout`"
+        )
     if process.returncode < 0:
         return f"the checker was ended by signal {-process.returncode}"
     return lines[-1] if lines else f"the checker ended with exit code {process.returncode}"

@@ -21,11 +21,17 @@ from lychgate_conformance.program.findings import CrashVerdict, Finding, Outcome
 from lychgate_conformance.program.record import ProgramRun
 from lychgate_conformance.program.rule import Deviation, FileRule, Left, changed_files
 
-STATES = 20_000
-"""The files share this budget of states. Each also gets some for every change that concerns it."""
-
+# These budgets limit only the states beyond the basic ones of each moment. The files share one
+# budget, and each gets more for every change, so that each change can be lost at a few moments.
+_STATES_FOR_ALL_FILES = 20_000
+_STATES_FOR_ONE_FILE = 2_000
 _STATES_FOR_A_CHANGE = 12
+# Losing this many changes, or building this many bytes, takes about as long as judging one state.
+_LOSSES_PER_STATE = 16
+_BYTES_PER_STATE = 32_768
 _FOUND_MAX = 300
+"""This many examples of one deviation are enough to find a fix."""
+_CHEAP_LOSSES_MAX = 300
 _WORDS = {
     Left.MISSING: "is missing",
     Left.EMPTY: "is empty",
@@ -78,13 +84,14 @@ class _Search:
                 if deviation and len(self.found.setdefault(deviation, [])) < _FOUND_MAX:
                     self.found[deviation].append(cut)
             if stage in budgets:
-                budgets[stage] -= 1 + len(cut.lost) / 16 + (replay.bytes_built - built) / 32_768
+                built = replay.bytes_built - built
+                budgets[stage] -= 1 + len(cut.lost) / _LOSSES_PER_STATE + built / _BYTES_PER_STATE
 
     def _has_enough(self, stage: Stage, cut: Cut) -> bool:
         """Return True if more states cannot change the verdict, and are too costly to try."""
         if self.rule.is_changed_in_place:
             return bool(self.found)
-        is_cheap = stage in EVERY_MOMENT and len(cut.lost) <= _FOUND_MAX
+        is_cheap = stage in EVERY_MOMENT and len(cut.lost) <= _CHEAP_LOSSES_MAX
         is_full = any(len(cuts) == _FOUND_MAX for it, cuts in self.found.items() if it.is_damage)
         return is_full and not is_cheap
 
@@ -110,14 +117,13 @@ def _is_among(moment: int, ordered: list[int]) -> bool:
 def judge(
     run: ProgramRun,
     model: Model = PORTABLE,
-    most: int | None = None,
     progress: Callable[[int], object] = int,
 ) -> CrashVerdict:
     """Judge every file that a run has changed. `progress` is told the number of states so far."""
     verdict, changed = CrashVerdict(), changed_files(run.replay)
     files = [it for it in changed if not run.is_ignored(it.path)]
     rules = [it for it in files if not it.is_temporary]
-    share = min((most or STATES) // max(1, len(rules)), most or STATES // 10)
+    share = min(_STATES_FOR_ALL_FILES // max(1, len(rules)), _STATES_FOR_ONE_FILE)
     timeline_of = cache(lambda it: Timeline(run.replay, it))
     examples: dict[object, _Search] = {}
     paths: defaultdict[object, list[str]] = defaultdict(list)

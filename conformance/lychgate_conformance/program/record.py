@@ -12,6 +12,7 @@ import errno
 import glob
 import os
 import re
+import select
 import signal
 import subprocess
 import tempfile
@@ -22,7 +23,6 @@ from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from functools import cached_property
 from pathlib import Path, PurePosixPath
-from typing import Any
 
 from lychgate_conformance.blackbox.strace_adapter import need_strace
 from lychgate_conformance.capabilities import SHARED_MEMORY
@@ -155,23 +155,34 @@ def run_command(
 
 
 def trace_checker(
-    words: Sequence[str], files: Path, directory: Path, env: Mapping[str, str], request: str
+    words: Sequence[str], directory: Path, env: Mapping[str, str], request: str, limit_s: float
 ) -> list[Event]:
-    """Return what a checker does to a crash state in `files`.
+    """Return the calls of a checker that is started in `directory` and reads `request`.
 
-    It is started in `directory`, and reads `request` from its standard input.
+    Whatever still runs when the checker has ended, or after `limit_s` seconds, is ended.
     """
-    with tempfile.TemporaryFile("w+") as stdin:
-        stdin.write(request)
-        stdin.seek(0)
-        events, _, _, _ = _traced(
-            words, files, len, cwd=directory, env=env, stdin=stdin, stderr=subprocess.STDOUT
-        )
-    return events
+    with tempfile.TemporaryDirectory(prefix="lychgate-crash-") as away:
+        trace, asked = Path(away, "trace"), Path(away, "request")
+        asked.write_text(request, encoding="utf-8")
+        # strace waits for a server that the checker leaves behind, so a shell tells us of the end.
+        shell = ["sh", "-c", '"$@" > /dev/null 2>&1; echo', "sh", *words]
+        traced = [*strace.options(trace, RECORDED, quick=False, raw=RAW), "--", *shell]
+        with (
+            asked.open("rb") as stdin,
+            subprocess.Popen(
+                traced, cwd=directory, env=env, stdin=stdin, stdout=subprocess.PIPE
+            ) as process,
+        ):
+            try:
+                assert process.stdout is not None
+                select.select([process.stdout], [], [], limit_s)
+            finally:
+                _end_traced(process)
+        return read_trace(trace)
 
 
 def _traced(
-    words: Sequence[str], files: Path, heard: Callable[[bytes], object], **popen: Any
+    words: Sequence[str], files: Path, heard: Callable[[bytes], object], env: Mapping[str, str]
 ) -> tuple[list[Event], list[MappedEvent] | None, str, int]:
     """Run a command. Return its calls, its writes to memory maps, its terminal and exit code."""
     with tempfile.TemporaryDirectory(prefix="lychgate-crash-") as away:
@@ -180,16 +191,14 @@ def _traced(
         options = strace.options(trace, RECORDED, quick=False, raw=RAW)
         watcher = MapWatcher(files)
         try:
-            terminal, exit_code = _on_terminal(
-                [*options, "--", *watcher.words, *words], heard, popen
-            )
+            terminal, exit_code = _on_terminal([*options, "--", *watcher.words, *words], heard, env)
         finally:
             mapped = watcher.end()
         return read_trace(trace), mapped, terminal, exit_code
 
 
 def _on_terminal(
-    words: Sequence[str], heard: Callable[[bytes], object], popen: Mapping[str, Any]
+    words: Sequence[str], heard: Callable[[bytes], object], env: Mapping[str, str]
 ) -> tuple[str, int]:
     ours, theirs = os.openpty()
     with open(ours, "rb", 0) as output:
@@ -199,7 +208,7 @@ def _on_terminal(
             settings[1] &= ~termios.OPOST  # We want the bytes as the program wrote them.
             termios.tcsetattr(theirs, termios.TCSANOW, settings)
             termios.tcsetwinsize(theirs, (50, 200))
-            process = subprocess.Popen(words, stdout=theirs, **popen)
+            process = subprocess.Popen(words, stdout=theirs, env=env)
         try:
             while data := _read_terminal(output.fileno()):
                 heard(data)

@@ -60,18 +60,23 @@ class FileRule:
                 self._not_appended_in.add(replay.reported(op.index))
 
     def deviation(self, cut: Cut) -> Deviation | None:
-        """Apply the rule to one crash state. Return None if the rule allows the state."""
+        """Apply the rule to one crash state. Return None if the rule allows the state.
+
+        An allowed state leads to exit code 0, damage to 1, and any other deviation to 2.
+        """
         count = self._replay.reported(cut.at)
         now, last, following = self.file(cut), self._at_report(count), self._at_report(count + 1)
         if self._are_equal(now, last):
             return None
         if cut.at == self._moment_of_report(count):
+            # At a report, any difference is damage, except for a removed file that is back.
             is_damage = last is not None
         elif self._are_equal(now, following):
             return None
         elif count not in self._not_appended_in and self._only_lacks_tail(now, last, following):
             return None
         else:
+            # Between two reports with data, the file must not be empty or missing.
             is_damage = self._has_data(last) and self._has_data(following)
             is_damage &= not self._has_data(now)
         return Deviation(self._left(now, last), is_damage and not self.is_changed_in_place)
@@ -114,6 +119,8 @@ class FileRule:
         if not now.inode == last.inode == following.inode:
             return False
         replay = self._replay
+        # An image has the first `length` changes of its inode, except for the lost ones and a torn
+        # write. If it has all changes up to the last reported one, we need not build its bytes.
         reported = replay.of_file[last.inode][last.length - 1] if last.length else -1
         is_torn = now.tear and reported >= 0 and now.tear.call <= replay.changes[reported].call
         if now.length >= last.length and not is_torn and all(it > reported for it in now.lost):
