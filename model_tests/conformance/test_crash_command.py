@@ -86,6 +86,7 @@ def test_a_fix_for_one_of_many_files_says_so(
         ("true", "truncate -s 100G segment"),
         ("true", "echo x | dd of=segment bs=1M seek=512 conv=notrunc"),
         ("true", "for n in $(seq 40); do truncate -s +1M segment; done"),
+        ("truncate -s 4G ../segment", "mv ../segment ."),
         ("truncate -s 100M segment", "echo x >> f"),
     ],
 )
@@ -194,7 +195,14 @@ GOOD_SAVE = "echo new > t; sync t; mv t f; sync .; "
         (GOOD_SAVE + "mkdir logs; echo x > logs/a", [], 1, "logs/a may be"),
         (GOOD_SAVE + "mkdir logs; echo x > logs/a", ["--ignore", "logs"], 0, "were ignored"),
         ("echo new > t; sync t; mv t f; echo nearly; sync .", [], 1, "'nearly'"),
-        ("echo new > t; sync t; mv t f; echo nearly; sync .", ["--success", "^ok"], 0, "No damage"),
+        (
+            "echo new > t; sync t; mv t f; echo nearly; sync .; echo ok",
+            ["--success", "^ok"],
+            0,
+            "No damage",
+        ),
+        (GOOD_SAVE + "echo OK", ["--success", "^ok"], 2, "no line with the pattern"),
+        ("truncate -s 9 t; echo x | dd of=t conv=notrunc; mv t f", [], 1, "f is empty"),
         ("echo new > ../t; sync ../t; mv ../t f; sync .", [], 0, "No damage"),
         ("echo new > ../t; mv ../t f; sync .", [], 1, "f is empty"),
         ("echo new > t; sync t; mv t f; (while kill -0 $$; do :; done; sync .) &", [], 1, "old"),

@@ -43,6 +43,8 @@ exit codes:
   3 this tool has failed
   4 the command line is wrong"""
 
+_ANY_LINE = re.compile(r"\S")
+
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
@@ -62,7 +64,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--success",
         metavar="REGEX",
         type=_pattern,
-        default=r"\S",
+        default=_ANY_LINE,
         help="count only the lines that contain this pattern as reports of success",
     )
     parser.add_argument(
@@ -164,6 +166,12 @@ def _measure(args: argparse.Namespace) -> int:
                 verdict = judge_by(checker, done, model, args.states, progress.update)
         else:
             verdict = judge(done, model, progress.update)
+    if not done.recording.spoken:
+        silence = "Standard output had no line{}, so only the end of the run counted as a report."
+        if args.success is _ANY_LINE:
+            verdict.notes.append(silence.format(""))
+        else:
+            verdict.not_judged.append(silence.format(" with the pattern of --success"))
     _keep(args, done, verdict)
     (print_json if args.json else _print)(_as_json(args, done, verdict))
     if verdict.findings:

@@ -17,13 +17,9 @@ from lychgate_conformance.powercut.descriptors import Inherited, Opened, Process
 from lychgate_conformance.powercut.micro_ops import ROOT, Node, OpKind, Recorder, Scope
 from lychgate_conformance.powercut.outside import KnownFile, OutsideFiles
 from lychgate_conformance.powercut.paths import failure
+from lychgate_conformance.powercut.reserved import UNWRITTEN_MAX, TooMuchReserved
 from lychgate_conformance.powercut.strace import RecordingError, Syscall, descriptor_of, path_of
 from lychgate_conformance.powercut.syscalls import files_of
-from lychgate_conformance.verdict import NotMeasured
-
-UNWRITTEN_MAX = 32 << 20
-"""Every crash state holds all bytes of its files, also those that were only reserved, so we refuse
-files with more unwritten bytes than this."""
 
 _LINKS_MAX = 40
 _OWN_DESCRIPTOR = re.compile(r"/(?:proc/(?:self|thread-self|\d+)|dev)/fd/(\d+)")
@@ -34,17 +30,6 @@ class NotUnderstood(RecordingError):
 
     def __init__(self, call: Syscall, why: str) -> None:
         super().__init__(f"{call.name} (line {call.line} of the trace): {why}")
-
-
-class TooMuchReserved(NotMeasured):
-    """A file is far larger than the data in it, so its crash states would take too long."""
-
-    def __init__(self, name: str, size: int) -> None:
-        super().__init__(
-            f"{name} is {size >> 20:,} MiB large, but most of that space is only reserved. Crash "
-            f"states can be built for at most {UNWRITTEN_MAX >> 20} MiB of unwritten space in all. "
-            "Configure the program to use smaller files, or not to preallocate them"
-        )
 
 
 class Effects:

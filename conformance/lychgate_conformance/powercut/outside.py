@@ -20,6 +20,7 @@ from lychgate_conformance.powercut.micro_ops import (
     Scope,
     entry_of,
 )
+from lychgate_conformance.powercut.reserved import read_whole
 from lychgate_conformance.powercut.state import inodes_of
 from lychgate_conformance.powercut.strace import RecordingError
 
@@ -164,7 +165,7 @@ class OutsideFiles:
             node.target = os.readlink(real)
         elif node.kind is OpKind.FILE:
             with open(real, "rb") as file:
-                _fill(node, file.read())
+                _fill(node, read_whole(file, real))
         else:
             for name in os.listdir(real):
                 inode = self._from_real_disk(f"{real}/{name}", f"{path}/{name}")
@@ -196,7 +197,7 @@ class OutsideFiles:
                 )
             if inode in self._read_later:
                 with open(real, "rb") as file:
-                    _fill(self._disk.nodes[inode], file.read())
+                    _fill(self._disk.nodes[inode], read_whole(file, real))
 
 
 def _fill(node: Node, data: bytes) -> None:

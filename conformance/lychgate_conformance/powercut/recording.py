@@ -15,7 +15,6 @@ unseen has changed them, so the recording cannot be trusted.
 
 from __future__ import annotations
 
-import errno
 import os
 import stat
 from bisect import bisect_left, bisect_right
@@ -27,9 +26,10 @@ from pathlib import Path
 from lychgate_conformance.capabilities import REBUILT
 from lychgate_conformance.powercut.calls import apply
 from lychgate_conformance.powercut.descriptors import Inherited, Processes
-from lychgate_conformance.powercut.effects import UNWRITTEN_MAX, Effects, TooMuchReserved
+from lychgate_conformance.powercut.effects import Effects
 from lychgate_conformance.powercut.mapped import MappedEvent, apply_mapped
 from lychgate_conformance.powercut.micro_ops import Recorder, Sync
+from lychgate_conformance.powercut.reserved import read_whole
 from lychgate_conformance.powercut.state import (
     DIRECTORY,
     Content,
@@ -351,25 +351,7 @@ def _bytes_of(path: str) -> bytes:
     with open(fd, "rb") as file:
         if not stat.S_ISREG(os.fstat(fd).st_mode):
             raise Unexplained(f"{path} is not a regular file")
-        size = os.fstat(fd).st_size
-        if size > UNWRITTEN_MAX and size - _written_bytes(fd) > UNWRITTEN_MAX:
-            raise TooMuchReserved(os.path.basename(path), size)
-        os.lseek(fd, 0, os.SEEK_SET)
-        return file.read()
-
-
-def _written_bytes(fd: int) -> int:
-    """Return the size of a file without its holes and its preallocated space."""
-    total = end = 0
-    while True:
-        try:
-            start = os.lseek(fd, end, os.SEEK_DATA)
-        except OSError as error:
-            if error.errno == errno.ENXIO:  # No data follows.
-                return total
-            raise
-        end = os.lseek(fd, start, os.SEEK_HOLE)
-        total += end - start
+        return read_whole(file, path)
 
 
 def without_memory(crash_state: CrashState, rebuilt: tuple[str, ...] = REBUILT) -> CrashState:

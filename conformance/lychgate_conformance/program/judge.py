@@ -40,8 +40,8 @@ _WORDS = {
     Left.BACK: "is back, although it was removed",
 }
 _REPLACE = (
-    "No fsync alone prevents this. Write the new version to a temporary file, fsync it, rename it "
-    "over the old one, and fsync the directory."
+    "No fsync alone prevents this in every case. Write the new version to a temporary file, fsync "
+    "it, rename it over the old one, and fsync the directory."
 )
 
 
@@ -191,7 +191,10 @@ def _finding(
         paths=paths,
     )
     if rule.is_changed_in_place:
-        finding.advice = "None is known. A program that overwrites its files may repair them later."
+        finding.advice = (
+            "None is known, because a program that overwrites its files may repair them later. "
+            "The search stopped at the first such state, so there may be worse ones."
+        )
         return finding
     finding.fix, finding.proof = _proven_fix(search, search.deviates)
     if not finding.fix.helps and worst.is_damage:

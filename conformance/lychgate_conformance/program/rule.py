@@ -14,7 +14,15 @@ import enum
 from collections import defaultdict
 from typing import NamedTuple
 
-from lychgate_conformance.powercut.micro_ops import ROOT, Growth, OpKind, Rename, SizeSet, UnitWrite
+from lychgate_conformance.powercut.micro_ops import (
+    ROOT,
+    Change,
+    Growth,
+    OpKind,
+    Rename,
+    SizeSet,
+    UnitWrite,
+)
 from lychgate_conformance.powercut.replay import Cut, Image, Replayer
 
 
@@ -55,9 +63,18 @@ class FileRule:
         for op in (replay.changes[it] for inode in inodes for it in replay.of_file.get(inode, ())):
             write = replay.disk.writes.get(op.call)  # A store to a memory map is no write.
             overwrites = isinstance(op, UnitWrite) and not op.zeroing and (not write or write.old)
-            self.is_changed_in_place |= bool(overwrites)
+            if overwrites and not self.is_changed_in_place:
+                self.is_changed_in_place = not self._is_draft(op)
             if overwrites or (isinstance(op, SizeSet) and op.growth is Growth.CUT):
                 self._not_appended_in.add(replay.reported(op.index))
+
+    def _is_draft(self, op: Change) -> bool:
+        """Return True if a change goes to a file that has another name, and is not reported yet."""
+        replay, named = self._replay, self.file(Cut(op.index))
+        first = replay.changes[replay.of_file[op.inode][0]]
+        is_new = not replay.disk.nodes[op.inode].base_size
+        is_new &= replay.reported(first.index) == replay.reported(op.index)
+        return is_new and (named is None or named.inode != op.inode)
 
     def deviation(self, cut: Cut) -> Deviation | None:
         """Apply the rule to one crash state. Return None if the rule allows the state.
