@@ -11,7 +11,7 @@ from lychgate.queue.policy import Interval
 from lychgate.records import JSON, Undecodable
 
 RETRY_S = 1.0
-TIME_LIMIT_S = 10.0
+ROUNDING_S = 0.01  # Two times that should be equal may differ by this much.
 MAX_RETRIES = {"function": 1, "coroutine": 1, "new": 1, "class": 3}
 
 

@@ -1,7 +1,7 @@
 """Simulate processes that use the public `Queue` or `aio.Queue`, with their tasks and faults.
 
-`World` records the history that the specification judges. It also reports each call of the store to
-`Promises`, which checks the guarantees about time. queue_storages.py defines faults and seams.
+`World` records the history that OneTask.tla judges, and queue_watch.py reports the steps of each
+thread to OneThread.tla. queue_storages.py defines faults and seams.
 
 The application's code is written once, as coroutines. With a blocking queue these coroutines never
 suspend, and each runs in a thread of its own.
@@ -17,42 +17,51 @@ from collections import Counter
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import closing, contextmanager, suppress
 from contextvars import ContextVar
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from itertools import count
 from typing import Any, NamedTuple
 
+from derived.queue_checks import CLEAN_UP_S, Checks
 from derived.queue_inputs import (
     DAMAGE,
     ERRORS,
     MAX_RETRIES,
     REFUSED,
     RETRY_IN,
-    RETRY_S,
-    TIME_LIMIT_S,
+    ROUNDING_S,
     WRITE_ONCE,
+    delay_after,
 )
-from derived.queue_promises import CLEAN_UP_S, ROUNDING_S, Promises, Shift, WatchedStore
 from derived.queue_storages import LEASE_S, STORAGES, Injected, SqliteStorage
+from derived.queue_watch import Shift, WatchedStore
 from harness import events
 from harness.scheduler import EPOCH, Loop, Process, Scheduler, Shutdown, never, to_its_end
-from lychgate import Queue, aio
-from lychgate.errors import ClosedError, ConfigError, DeadTasksLockTimeout, Refused, StorageError
+from lychgate import Queue, SqlError, aio
+from lychgate.errors import (
+    ClosedError,
+    ConfigError,
+    DeadTasksLockTimeout,
+    Refused,
+    StorageError,
+    had_no_effect,
+)
 from lychgate.queue.errors import (
     NotRetriable,
     QueueBusy,
     QueueClosed,
     QueueFull,
     StoreUnavailable,
-    TimeLimitExceeded,
 )
 from lychgate.queue.options import TaskCall
 from lychgate.queue.policy import Limits
 from lychgate.queue.task import Current, Registry, Task, current
 
-DURATIONS = {"short": 0.25, "long": 3.0, "hang": 20.0}
-STORE_ERRORS = (Injected, StorageError, DeadTasksLockTimeout)
+SECONDS_MAX = 20
+"""No run and no fault lasts longer."""
+
+STORE_ERRORS = (Injected, StorageError, DeadTasksLockTimeout, SqlError)
 
 # This names the call of the store that a thread is in. The thread that calls `tick` gets the
 # default name, which is unambiguous because a backend with `tick` receives no heartbeats.
@@ -66,10 +75,31 @@ RECOVERY_S = 2.5
 class Work(NamedTuple):
     """A task with a script. Each run takes the next step, and later runs repeat the last step."""
 
-    script: tuple[str, ...] = ("succeed",)
+    script: tuple[str | float, ...] = ("succeed",)  # A number sleeps that long, and succeeds.
     # Only `aio.Queue` runs this task as a coroutine. An old release does not know the name "new".
     name: str = "coroutine"
     value: str = "sound"  # The other values are WRITE_ONCE and the keys of DAMAGE and REFUSED.
+
+
+class How(NamedTuple):
+    """The options of an enqueue. Each way to enqueue gets all of them that it has."""
+
+    delay: float | None = None
+    delay_form: int = 0  # There are four ways to say when a task is due.
+    key: str | None = None
+    commits: bool | None = None  # Unless this is None, the application has a transaction open.
+    is_batch: bool = True
+
+
+class Settings(NamedTuple):
+    """Holds what stays the same during a history. `switching` belongs to the scheduler."""
+
+    limits: Limits
+    fsync_frequency: float = 0.0
+    time_limit: float = 10.0  # This applies to coroutines.
+    seed: int = 0
+    switching: float = 0.1
+    is_async: bool = False
 
 
 @dataclass
@@ -96,14 +126,12 @@ class World:
     they did.
     """
 
-    def __init__(
-        self, storage: str, limits: Limits, fsync_frequency: float, seed: int, switching: float
-    ) -> None:
-        self.scheduler = Scheduler(seed, switching, self._before_time_moves)
+    def __init__(self, storage: str, settings: Settings) -> None:
+        self.scheduler = Scheduler(settings.seed, settings.switching, self._before_time_moves)
         self.history: list[events.Event] = []
-        self.limits, self.fsync_frequency = limits, fsync_frequency
-        self.storage = STORAGES[storage](self, fsync_frequency)
-        self.promises = Promises(self)
+        self.limits, self.fsync_frequency, self.time_limit, *_ = settings
+        self.storage = STORAGES[storage](self, self.fsync_frequency)
+        self.checks = Checks(self)
         self.nodes: list[Node] = []  # These are the live processes.
         self.shifts: list[Shift] = []  # These are the calls of `run` that have not ended.
         self.retries: list[RetryCall] = []
@@ -126,8 +154,7 @@ class World:
         """Let the threads run, and raise the first failure."""
         if not self.scheduler.failures:
             self.scheduler.wait(until, seconds)
-        if self.scheduler.failures:
-            raise self.scheduler.failures[0]
+        self.scheduler.raise_failure()
 
     def take_steps(self, steps: int) -> None:
         self.scheduler.take_steps(steps)
@@ -159,7 +186,10 @@ class World:
 
     def _before_time_moves(self) -> None:
         self.record_states()
-        self.promises.check()
+        if self.scheduler.now >= self.steady_at:
+            for shift in self.shifts:
+                shift.step_all("Wait")
+        self.checks.check_deadlines()
 
     # The following methods record the history.
 
@@ -183,7 +213,8 @@ class World:
         has_trouble = self.scheduler.now < self.trouble_ends_at
         for shift in self.shifts:
             if shift.stopped_at is None and shift.is_stopping():
-                shift.stopped_at, shift.had_run_at_stop = self.scheduler.now, bool(shift.runs)
+                shift.stopped_at = self.scheduler.now
+                self.checks.timing[shift].had_run_at_stop = bool(shift.runs)
                 grace = 0.0 if shift.node.may_cancel else max(0.0, self.limits.grace - ROUNDING_S)
                 self.history.append(events.Stopping(shift.name, grace))
             if shift.stopped_at is None:
@@ -193,12 +224,6 @@ class World:
             if is_silent != shift.is_silent:
                 shift.is_silent = is_silent
                 self.history.append((events.Silent if is_silent else events.Heard)(shift.name))
-
-    def let_fail(self, run: int) -> None:
-        """Record that a run has failed because of its time limit, whatever it has returned."""
-        for position, event in enumerate(self.history):
-            if isinstance(event, events.Ended) and event.run == run:
-                self.history[position] = replace(event, failed=True, retry_in=RETRY_S - ROUNDING_S)
 
     def end_retry(self, retry: RetryCall, retried: set[str] | None) -> None:
         """Record how a retry has ended. `retried` is None if the outcome is unknown."""
@@ -272,7 +297,7 @@ class World:
                 self.disturb(
                     trap.seconds, stays_steady=not holds_up_others, keeps_leases=not holds_up_others
                 )
-                with self.promises.stalled(node):
+                with self.checks.stalled(node):
                     self.scheduler.sleep(trap.seconds)
             case fault:
                 self.strike(fault, node, trap.seconds)
@@ -288,7 +313,7 @@ class World:
             case "freeze":
                 self.disturb(seconds)
                 if node.shift is not None:
-                    node.shift.frozen_s += seconds
+                    self.checks.timing[node.shift].frozen_s += seconds
                 node.process.freeze(seconds)
             case "outage":
                 self.disturb(seconds)
@@ -326,7 +351,7 @@ class World:
             self.end_retry(retry, None)
         self.nodes.remove(node)
         self.await_sweep()
-        self.promises.killed()
+        self.checks.has_doubts = True
         self.storage.kill(node.process)
         node.process.freeze(math.inf)
 
@@ -339,7 +364,7 @@ class World:
     def cut_power(self) -> None:
         for node in list(self.nodes):
             self.kill(node)
-        self.promises.lost_power()
+        self.checks.lost_power()
         if (first := self.storage.cut_power()) is not None:
             # An enqueue that was not yet durable may be lost, like one that has not returned.
             later = self.history[first:]
@@ -456,67 +481,90 @@ class Node:
 
     # The following methods are the calls of the application.
 
-    async def enqueue(
-        self, works: list[Work], delay: float | None = None, key: str | None = None
-    ) -> bool:
-        """Enqueue one task or a batch. Return False if the queue has rejected it."""
-        if any(work.value in REFUSED for work in works):
-            # Enqueue only the bad value, because the rest of a refused batch might be stored.
-            works = [work for work in works if work.value in REFUSED][:1]
+    async def enqueue(self, works: list[Work], how: How) -> bool:
+        """Enqueue tasks, as a batch or one by one. Return False if the queue has rejected one."""
+        is_plain = how.key is None and how.commits is None
+        # A bad value goes alone, because the rest of a refused batch might be stored.
+        if how.is_batch and is_plain and not any(work.value in REFUSED for work in works):
+            return await self._enqueue(works, how)
+        return all([await self._enqueue([work], how) for work in works])
+
+    async def _enqueue(self, works: list[Work], how: How) -> bool:
         world, began = self.world, self.process.elapsed()
-        calls = [self._announce(work, delay, key) for work in works]
-        options: dict[str, object] = {}
-        if delay is not None:  # Choose one of the three ways to specify a delay.
-            until = datetime.fromtimestamp(self.process.now() + delay, UTC)
-            forms = [("delay", delay), ("delay", timedelta(seconds=delay)), ("delay_until", until)]
-            options = dict([world.scheduler.random.choice(forms)])
+        if how.commits is not None:  # We cannot damage a value on its way into a transaction.
+            works = [it._replace(value="sound") if it.value in DAMAGE else it for it in works]
+        calls = [self._announce(work, how.delay, how.key) for work in works]
         try:
-            if key is not None:
-                enqueuer = self.queue.options(key=key, **options)
-                ids = [await _result(enqueuer.enqueue(calls[0].task, *calls[0].args))]
-            elif len(calls) == 1:
-                ids = [await _result(self.queue.enqueue(calls[0].task, *calls[0].args, **options))]
-            else:
-                ids = await _result(self.queue.enqueue_many(calls, **options))
+            ids = await self._call_enqueue(calls, how)
         except (QueueFull, ConfigError, Refused) as error:
             if isinstance(error, QueueFull):
-                world.promises.refused(began)
+                world.checks.check_queue_full(began)
             elif isinstance(error, Refused):
                 assert works[0].value in REFUSED, error
             else:
-                assert key is not None and not world.storage.has_keys, error
-            for call in calls:
+                lacks_keys = how.key is not None and not world.storage.has_keys
+                assert lacks_keys or (how.commits is not None and not world.storage.has_leases), (
+                    error
+                )
+            ids = []
+        except STORE_ERRORS as error:
+            for call in calls if had_no_effect(error) else ():
                 world.record(events.NotEnqueued(str(call.args[0])))
-            return False
-        for call, task_id in zip(calls, ids, strict=True):
+            raise
+        for call, task_id in zip(calls, ids, strict=False):
             self._acknowledge(call, task_id)
-        return True
+        for call in calls[len(ids) :]:
+            world.record(events.NotEnqueued(str(call.args[0])))
+        return bool(ids)
 
-    async def enqueue_in_transaction(self, work: Work, key: str | None, commits: bool) -> None:
-        """Enqueue in the application's own transaction, while no other thread runs."""
-        world, call = self.world, self._announce(work._replace(value="sound"), None, key)
-        assert isinstance(world.storage, SqliteStorage)
-        with closing(sqlite3.connect(world.storage.path)) as db:
-            enqueuer = self.queue.options(key=key, transaction=db)
+    async def _call_enqueue(self, calls: list[TaskCall], how: How) -> list[str]:
+        """Return the ids of the tasks, or none if the application has rolled them back."""
+        options: dict[str, object] = {}
+        due_at = None if how.delay is None else self.process.now() + how.delay
+        if how.delay is not None and due_at is not None:
+            forms = [
+                ("delay", how.delay),
+                ("delay", timedelta(seconds=how.delay)),
+                ("delay_until", due_at),
+                ("delay_until", datetime.fromtimestamp(due_at, UTC)),
+            ]
+            options = dict([forms[how.delay_form]])
+        task, arguments = calls[0].task, calls[0].args
+        if how.commits is not None:
+            return await self._enqueue_within(calls[0], how, options, due_at)
+        if how.key is not None:
+            enqueuer = self.queue.options(key=how.key, **options)
+            return [await _result(enqueuer.enqueue(task, *arguments))]
+        if how.is_batch:
+            return list(await _result(self.queue.enqueue_many(calls, **options)))
+        return [await _result(self.queue.enqueue(task, *arguments, **options))]
+
+    async def _enqueue_within(
+        self, call: TaskCall, how: How, options: dict[str, object], due_at: float | None
+    ) -> list[str]:
+        """Enqueue in the application's own transaction, during which no other thread runs."""
+        world = self.world
+        path = world.storage.path if isinstance(world.storage, SqliteStorage) else ":memory:"
+        with closing(sqlite3.connect(path)) as db:
+            enqueuer = self.queue.options(key=how.key, transaction=db, **options)
             task_id = await _result(enqueuer.enqueue(call.task, *call.args))
             was_added = getattr(task_id, "added", True)
             self.counts["queue_enqueued"] += was_added
-            if was_added:
-                world.labels[task_id] = str(call.args[0])
-            if not commits:
-                world.record(events.NotEnqueued(str(call.args[0])))
-                return
+            if not how.commits:
+                return []
             db.commit()
         if was_added:
-            world.promises.has_stored(world.promises.storing(task_id), None, None)
-        self._acknowledge(call, task_id)
+            world.labels[task_id] = str(call.args[0])
+            world.checks.has_stored(world.checks.storing(task_id), due_at, None)
+        return [task_id]
 
     async def fill(self) -> None:
         """Check that the queue stops a lone producer at the high-water mark."""
         world, first = self.world, len(self.world.history)
-        accepted = [await self.enqueue([Work()]) for _ in range((world.limits.high_water or 0) + 1)]
+        high_water = world.limits.high_water or 0
+        accepted = [await self.enqueue([Work()], How()) for _ in range(high_water + 1)]
         has_worker = any(isinstance(it, events.Started) for it in world.history[first:])
-        if world.promises.is_undisturbed() and not has_worker and self.calls_under_way == 1:
+        if world.checks.is_undisturbed() and not has_worker and self.calls_under_way == 1:
             assert not all(accepted), "a producer passes the high-water mark"
 
     def _announce(self, work: Work, delay: float | None, key: str | None) -> TaskCall:
@@ -567,7 +615,7 @@ class Node:
         assert all(map(self.can_revive, retried)), "a dead task that cannot run is retried"
         world.end_retry(retry, retried)
         if self.shift is not None:
-            self.shift.reasons_to_poll += 1
+            world.checks.timing[self.shift].spare_polls += 1
 
     async def run(self, until_idle: bool) -> None:
         world, had_stopped, is_overtaken = self.world, self.has_stopped, self.stop_has_returned
@@ -579,7 +627,7 @@ class Node:
         except (QueueClosed, QueueBusy) as rejected:
             assert self.shifts or self.is_stopping, f"the first run has raised {rejected!r}"
             return
-        except (TimeLimitExceeded, StoreUnavailable) as raised:
+        except StoreUnavailable as raised:
             error, self.has_stopped = raised, True
         except asyncio.CancelledError:
             mine[0].was_asked_to_stop = self.has_stopped = True
@@ -589,9 +637,9 @@ class Node:
         self.has_stopped |= is_overtaken
         is_clean = self.shift is not mine[0] or self.coroutines == self.coroutines_ignoring
         assert is_clean or self.may_cancel, "a coroutine outlives its worker"
-        world.promises.returned(mine[0], error)
+        world.checks.check_return(mine[0], error)
         task = asyncio.current_task() if self.loop else None
-        if task in self._cancelled_at and world.promises.is_undisturbed():
+        if task in self._cancelled_at and world.checks.is_undisturbed():
             is_prompt = world.scheduler.now <= self._cancelled_at[task] + CLEAN_UP_S + ROUNDING_S
             assert is_prompt, "a run that is cancelled does not end the grace"
         if mine[0].is_silent:
@@ -643,7 +691,7 @@ class Node:
         world, steps = self.world, len(self.world.history)
         depth, stats = await _result(self.queue.depth()), await _result(self.queue.stats())
         if len(world.history) == steps and world.scheduler.now >= world.trouble_ends_at:
-            world.promises.check_depth(depth)
+            world.checks.check_depth(depth)
             running = len(self.shift.runs) if self.shift else 0
             for name, value in {**self.counts, "queue_running": running}.items():
                 assert stats.get(name, 0) == value, f"the counter {name} is wrong"
@@ -666,10 +714,10 @@ class Node:
         async def sleep_in_thread(seconds: float) -> None:
             self.process.sleep(seconds)
 
-        def function(label: str, script: list[str], value: object) -> None:
+        def function(label: str, script: list[str | float], value: object) -> None:
             _complete(self._behave(label, script, sleep_in_thread, self.loop is None))
 
-        async def coroutine(label: str, script: list[str], value: object) -> None:
+        async def coroutine(label: str, script: list[str | float], value: object) -> None:
             self.coroutines += 1
             try:
                 await self._behave(label, script, asyncio.sleep, True)
@@ -685,11 +733,11 @@ class Node:
                 max_retries, retry_in = MAX_RETRIES[name], RETRY_IN
 
             class Derived(Base, name=name, registry=registry):
-                def run(self, label: str, script: list[str], value: object) -> None:
+                def run(self, label: str, script: list[str | float], value: object) -> None:
                     function(label, script, value)
 
             return Derived
-        limit = TIME_LIMIT_S if self.is_coroutine(name) else None
+        limit = self.world.time_limit if self.is_coroutine(name) else None
         declare = registry.task(
             name=name, max_retries=MAX_RETRIES[name], retry_in=RETRY_IN, time_limit=limit
         )
@@ -699,7 +747,9 @@ class Node:
     def is_coroutine(self, name: str) -> bool:
         return self.loop is not None and name == "coroutine"
 
-    async def _behave(self, label: str, script: list[str], sleep: Any, can_enqueue: bool) -> None:
+    async def _behave(
+        self, label: str, script: list[str | float], sleep: Any, can_enqueue: bool
+    ) -> None:
         """Take the step of the task's script that belongs to this run."""
         step = script[min(self.world.tasks[label], len(script) - 1)]
         self.world.tasks[label] += 1
@@ -708,47 +758,71 @@ class Node:
         assert step != "changed", "a run sees what an earlier one did to its arguments"
         # A task whose crashes cannot be counted would kill its workers forever.
         has_counts = self.world.works[label].value != WRITE_ONCE
-        if step in DURATIONS:
-            await sleep(DURATIONS[step])
+        if not isinstance(step, str):
+            await sleep(step)
         elif step == "ignore cancellation":
             try:
-                await sleep(DURATIONS["long"])
+                await sleep(SECONDS_MAX / 4)
             except asyncio.CancelledError:
                 self.coroutines_ignoring += 1
                 try:
-                    await sleep(DURATIONS["hang"])
+                    await sleep(SECONDS_MAX)
                 finally:
                     self.coroutines_ignoring -= 1
                 raise
         elif step in ERRORS:
             raise ERRORS[step]
         elif step == "enqueue" and can_enqueue:
-            await self.enqueue([Work()])
+            await self.enqueue([Work()], How())
         elif step == "kill" and self.world.storage.can_fail and has_counts:
             # This gives the other tasks of the worker time to begin.
-            await sleep(DURATIONS["short"])
+            await sleep(0.25)
             self.world.kill(self)
             self.world.scheduler.pause()
 
     @contextmanager
     def _around_run(self, running: Current) -> Iterator[None]:
         """Record the start and the end of each run. The queue calls this hook around a task."""
-        world, shift, number = self.world, self.shift, next(self.world.numbers)
+        world, shift, run = self.world, self.shift, next(self.world.numbers)
         assert shift is not None
-        label = world.labels[running.task_id]
-        world.record(events.Began(label, shift.name, running.attempt, number))
+        label, began = world.labels[running.task_id], world.scheduler.now
+        thread = int(world.scheduler.current.name.removeprefix("worker-"))
+        world.record(events.Began(label, shift.name, running.attempt, run))
+        shift.step(thread, "BeginRun")
+        shift.runs[thread] = run
         with world.checking():
-            assert world.works[label].value not in DAMAGE, "a damaged task runs"
-            run = world.promises.began(shift, number, running.attempt)
+            others = [shift.leases[number].claim.task_id for number in shift.runs.keys() - {thread}]
+            is_second = running.task_id in others and not world.storage.has_leases
+            assert not is_second, "two copies of a task run in one worker"
             try:
                 yield
-                assert all(it is not running for it in self._raised), (
-                    "a task that has raised counts as done"
-                )
             except BaseException as error:
-                world.promises.end(run, error)
+                self._end_run(shift, thread, run, running, error)
                 raise
-            world.promises.end(run, None)
+            self._end_run(shift, thread, run, running, None)
+            assert all(it is not running for it in self._raised), (
+                "a task that raised counts as done"
+            )
+            is_late = world.scheduler.now > began + world.time_limit + ROUNDING_S
+            has_limit = self.is_coroutine(world.works[label].name) and world.checks.is_undisturbed()
+            assert not (is_late and has_limit), "a coroutine was not cancelled at its time limit"
+
+    def _end_run(
+        self, shift: Shift, thread: int, run: int, running: Current, error: BaseException | None
+    ) -> None:
+        world = self.world
+        if error is None:
+            world.record(events.Ended(run))
+            outcome, delay = "done", None
+        else:
+            delay = delay_after(error, running.attempt)
+            retry_in = None if delay is None else max(0.0, delay.least - ROUNDING_S)
+            world.record(events.Ended(run, True, retry_in))
+            has_retries = running.attempt <= MAX_RETRIES[world.work_of(running.task_id).name]
+            outcome = "retry" if delay is not None and has_retries else "dead"
+        if shift.runs.pop(thread, None) == run:  # Otherwise the worker has given the task back.
+            world.checks.delays[shift, thread] = delay
+            shift.step(thread, "EndRun", outcome)
 
 
 async def _result(returned: Any) -> Any:

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from derived.test_queue import quiet, search  # noqa: F401
+from derived.test_queue_stories import sweep
+from harness.judge import Rejected
 from harness.machines import machine_of
 from harness.walk import Difference, walk_every_edge
 from lychgate_conformance.mutants import Mutant, catalogue, planted
@@ -21,3 +24,19 @@ def test_a_walk_finds_a_bug(bug: Mutant) -> None:
     model = bug.notes["walk"]
     with planted(bug), pytest.raises(Difference, match=bug.notes["finds"]):
         walk_every_edge(machine_of(model), model)
+
+
+@with_note("story")
+def test_the_specification_rejects_a_story_with_a_bug(bug: Mutant) -> None:
+    story, storage = bug.notes["story"].split()
+    with planted(bug), pytest.raises(Rejected, match=bug.notes["finds"]):
+        sweep(story, storage, times=1000)
+
+
+def test_hypothesis_shrinks_a_failure_of_the_queue_to_a_few_steps() -> None:
+    """This bug needs no fault and no special schedule, so the shrunk example has neither."""
+    bug = catalogue()["delay-is-ignored"]
+    with planted(bug), pytest.raises(Rejected, match=bug.notes["finds"]) as failure:
+        search("plain", examples=500, repeatable=True)
+    steps = [note for note in failure.value.__notes__ if note.startswith("state.")]
+    assert len(steps) <= 5 and not any("Trap(" in step for step in steps), steps

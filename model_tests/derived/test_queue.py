@@ -2,12 +2,12 @@
 
 Hypothesis chooses the calls, the thread schedule and the faults. These files do the rest:
 
-    scheduler.py       runs one thread at a time, under a virtual clock.
     queue_storages.py  provides the stores: Disk on the simulated file system, SQLite, Memory, and
                        a backend with only the seven required methods. It also defines *faults*.
     queue_inputs.py    provides the retry policy, the errors of tasks, and bad values.
-    queue_world.py     simulates the processes, their tasks and the faults, and records the history.
-    queue_promises.py  checks the guarantees about time and counts, which the specification lacks.
+    queue_world.py     simulates the processes, and records the history that OneTask.tla judges.
+    queue_watch.py     reports the steps of each thread of a worker to OneThread.tla.
+    queue_checks.py    has ordinary checks of deadlines and counters, which TLA+ does not state.
 
 A rule only begins a call. It may also set *traps*, which inject a fault at a later step. Its last
 argument says how long the threads then run, so calls can overlap in any way. At the end the faults
@@ -22,6 +22,7 @@ import sys
 import warnings
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from operator import neg
 
 import pytest
 from hypothesis import HealthCheck, Phase, currently_in_test_context, note, settings
@@ -36,7 +37,7 @@ from hypothesis.stateful import (
 
 from derived.queue_inputs import DAMAGE, ERRORS, REFUSED, WRITE_ONCE
 from derived.queue_storages import LEASE_S, STORAGES
-from derived.queue_world import DURATIONS, Node, Trap, Work, World
+from derived.queue_world import SECONDS_MAX, How, Node, Settings, Trap, Work, World
 from harness import events
 from harness.judge import judge
 from lychgate.queue.policy import Limits
@@ -44,29 +45,53 @@ from lychgate.queue.policy import Limits
 NODES_MAX = 3
 QUIET_S = 3 * LEASE_S  # Without a claim for this long, no task is left that could become due.
 
+
+def seconds(least: float = 0, most: float = SECONDS_MAX) -> st.SearchStrategy[float]:
+    """Generate tenths of a second, so that events still coincide. Short times come more often."""
+    tenths, span = round(10 * least), round(10 * (most - least))
+    shares = st.integers(0, span).flatmap(lambda longest: st.integers(longest // 2, longest))
+    return shares.map(lambda share: (tenths + share) / 10)
+
+
 LIMITS = st.builds(
     Limits,
-    concurrency=st.sampled_from([2, 1, 3]),
-    high_water=st.sampled_from([100, 3]),
-    enqueue_timeout=st.just(2.0),
-    grace=st.sampled_from([1.0, 0.0, 5.0]),
-    crashes_max=st.sampled_from([2, 3, 1]),
-    unloadable_timeout=st.sampled_from([4.0, 0.0]),
-    store_timeout=st.sampled_from([600.0, 600.0, 2.0]),
+    concurrency=st.integers(1, 3),
+    high_water=st.none() | st.integers(2, 6),
+    enqueue_timeout=seconds(0, 4),
+    grace=seconds(0, 6),
+    crashes_max=st.integers(1, 3),
+    unloadable_timeout=seconds(0, 6),
+    store_timeout=st.just(600.0) | seconds(0, 6),
 )
-STEPS = ["succeed", *DURATIONS, "kill", "enqueue", "ignore cancellation", *ERRORS]
-SCRIPTS = st.sampled_from([("succeed",), ("fail",), ("long",), ("kill",)]) | st.tuples(
-    st.sampled_from(STEPS), st.sampled_from(["succeed", "fail", "short", "long"])
+SETTINGS = st.builds(
+    Settings,
+    LIMITS,
+    fsync_frequency=seconds(0, 2),
+    time_limit=seconds(0.1),
+    seed=st.integers(0, 2**16),
+    switching=st.integers(1, 10).map(lambda tenths: tenths / 10),
+    is_async=st.booleans(),
 )
+LAST_STEPS = st.sampled_from(["succeed", "fail"]) | seconds(0, 4)
+STEPS = (
+    LAST_STEPS | seconds() | st.sampled_from(["kill", "enqueue", "ignore cancellation", *ERRORS])
+)
+SCRIPTS = st.tuples(LAST_STEPS | st.just("kill")) | st.tuples(STEPS, LAST_STEPS)
 NAMES = st.sampled_from(["coroutine"] * 3 + ["function", "class", "new"])
 VALUES = st.sampled_from(["sound"] * 60 + [WRITE_ONCE] * 4 + [*DAMAGE, *REFUSED])
-WORKS = st.builds(Work, SCRIPTS, NAMES, VALUES)
-DELAYS = st.sampled_from([None, None, None, 0.3, 6.0])
+WORKS = st.lists(st.builds(Work, SCRIPTS, NAMES, VALUES), min_size=1, max_size=4)
+HOW = st.builds(
+    How,
+    delay=st.none() | seconds(0, 8),
+    delay_form=st.integers(0, 3),
+    key=st.sampled_from([None, None, None, "a", "a", "b"]),
+    commits=st.sampled_from([None, None, None, None, True, True, False]),
+    is_batch=st.booleans(),
+)
 FAULTS = ["freeze", "kill", "stop", "outage", "power cut"]
-SECONDS = st.sampled_from([2 * LEASE_S, 1.0, 15.0])
 WHO = st.integers(0, NODES_MAX - 1)
 
-THEN = st.sampled_from([0.0, 0.3, 1.0, 4.0]) | st.integers(0, 40)
+THEN = seconds(0, 5) | st.integers(0, 40)
 """A float lets that many seconds pass. An integer lets the threads take only that many steps."""
 
 
@@ -76,7 +101,7 @@ def traps(*calls: str) -> st.SearchStrategy[list[Trap]]:
     """
     seams = [f"{at} {call}" for call in calls for at in ("after", "before", "inside", "inside")]
     faults = st.sampled_from(["error", "error", "stall", *FAULTS])
-    trap = st.builds(Trap, st.sampled_from(seams), st.integers(0, 23), faults, SECONDS)
+    trap = st.builds(Trap, st.sampled_from(seams), st.integers(0, 23), faults, seconds())
     return st.lists(trap, max_size=2)
 
 
@@ -89,38 +114,16 @@ class QueueMachine(RuleBasedStateMachine):
     storage = "memory"
     world: World
 
-    @initialize(
-        limits=LIMITS,
-        fsync_frequency=st.sampled_from([0.0, 0.5, 2.0]),
-        seed=st.integers(0, 2**16),
-        switching=st.sampled_from([0.1, 0.5, 1.0]),
-        is_async=st.booleans(),
-        workers=st.sampled_from([2, 1, 0]),
-        works=st.lists(WORKS, max_size=4),
-        traps=WORK_TRAPS,
-        then=THEN,
-    )
-    def begin(
-        self,
-        limits: Limits,
-        fsync_frequency: float,
-        seed: int,
-        switching: float,
-        is_async: bool,
-        workers: int,
-        works: list[Work],
-        traps: list[Trap],
-        then: float,
-    ) -> None:
+    @initialize(settings=SETTINGS, workers=st.integers(0, 2), works=WORKS, traps=WORK_TRAPS)
+    def begin(self, settings: Settings, workers: int, works: list[Work], traps: list[Trap]) -> None:
         # `teardown` skips its checks after a failure, but only if this example has raised it.
         self._earlier_error = sys.exception()
-        self.world = World(self.storage, limits, fsync_frequency, seed, switching)
-        self.is_async = is_async
+        self.world, self.is_async = World(self.storage, settings), settings.is_async
         for _ in range(workers):
-            node = self._new_node(is_async)
+            node = self._new_node(self.is_async)
             node.spawn(node.run, False)
         if works:
-            self.enqueue(0, works, None, traps, then)
+            self.enqueue([0], works, How(), traps, 0)
 
     # THE APPLICATION
 
@@ -132,47 +135,31 @@ class QueueMachine(RuleBasedStateMachine):
         self._go_on(then)
 
     @precondition(lambda self: not self.world.storage.is_for_one_process)
-    @rule(who=WHO, works=st.lists(WORKS, max_size=2), runs=st.booleans(), then=THEN)
+    @rule(who=WHO, works=st.just([]) | WORKS, runs=st.booleans(), then=THEN)
     def fork(self, who: int, works: list[Work], runs: bool, then: float) -> None:
         parent = self._node(who)
         child = self._new_node(parent.loop is not None, not parent.knows("new"), parent)
         if works:
-            child.spawn(child.enqueue, works)
+            child.spawn(child.enqueue, works, How())
         if runs:
             child.spawn(child.run, False)
         self._go_on(then)
 
     @rule(
-        who=WHO,
-        works=st.lists(WORKS, min_size=1, max_size=4),
-        delay=DELAYS,
+        callers=st.lists(WHO, min_size=1, max_size=2),
+        works=WORKS,
+        how=HOW,
         traps=WORK_TRAPS,
         then=THEN,
     )
     def enqueue(
-        self, who: int, works: list[Work], delay: float | None, traps: list[Trap], then: float
+        self, callers: list[int], works: list[Work], how: How, traps: list[Trap], then: float
     ) -> None:
-        node = self._node(who)
-        node.spawn(node.enqueue, works, delay)
+        """Let one or two processes enqueue at the same time, in any way and with any options."""
+        for who in callers:
+            node = self._node(who)
+            node.spawn(node.enqueue, works, how)
         self._go_on(then, traps)
-
-    @rule(who=WHO, work=WORKS, delay=DELAYS, times=st.integers(1, 2), then=THEN)
-    def enqueue_with_key(
-        self, who: int, work: Work, delay: float | None, times: int, then: float
-    ) -> None:
-        for other in range(times):
-            node = self._node(who + other)
-            node.spawn(node.enqueue, [work], delay, "key")
-            self._go_on(then)
-
-    @precondition(lambda self: self.storage == "sqlite")
-    @rule(who=WHO, work=WORKS, key=st.sampled_from([None, "key"]), commits=st.booleans(), then=THEN)
-    def enqueue_in_transaction(
-        self, who: int, work: Work, key: str | None, commits: bool, then: float
-    ) -> None:
-        node = self._node(who)
-        node.spawn(node.enqueue_in_transaction, work, key, commits)
-        self._go_on(then)
 
     @rule(who=WHO, until_idle=st.booleans(), traps=traps("claim", "finish", "leave"), then=THEN)
     def run(self, who: int, until_idle: bool, traps: list[Trap], then: float) -> None:
@@ -214,7 +201,7 @@ class QueueMachine(RuleBasedStateMachine):
         node.spawn(node.inspect)
         self.world.settle()
 
-    @precondition(lambda self: not self.world.shifts and self.world.limits.high_water == 3)
+    @precondition(lambda self: not self.world.shifts and self.world.limits.high_water)
     @rule(who=WHO)
     def fill(self, who: int) -> None:
         node = self._node(who)
@@ -224,16 +211,16 @@ class QueueMachine(RuleBasedStateMachine):
 
     # TIME AND FAULTS
 
-    @rule(seconds=st.sampled_from([1.0, 3.0, 10.0]))
+    @rule(seconds=seconds(0, 10))
     def wait(self, seconds: float) -> None:
         self.world.let_pass(seconds)
 
-    @rule(seconds=st.sampled_from([-10.0, 10.0, -2.0, 2.0]), then=THEN)
+    @rule(seconds=seconds() | seconds().map(neg), then=THEN)
     def set_clock(self, seconds: float, then: float) -> None:
         self.world.set_clock(seconds)
         self._go_on(then)
 
-    @rule(who=WHO, fault=st.sampled_from(FAULTS), seconds=SECONDS, then=THEN)
+    @rule(who=WHO, fault=st.sampled_from(FAULTS), seconds=seconds(), then=THEN)
     def strike(self, who: int, fault: str, seconds: float, then: float) -> None:
         if self.allows(fault):
             self.world.strike(fault, self._node(who), seconds)
@@ -263,8 +250,8 @@ class QueueMachine(RuleBasedStateMachine):
             world.set_clock(world.highest_clock_error - scheduler.clock_error)
         began = since = max(scheduler.now, world.trouble_ends_at)
         began += 0 if world.storage.is_shared else 3.0  # A process may have a second copy.
-        while scheduler.now < began or world.promises.stored or world.has_callers():
-            busy_until = max(world.promises.last_work_at, world.promises.last_retry_due_at)
+        while scheduler.now < began or world.checks.stored or world.has_callers():
+            busy_until = max(world.checks.last_work_at, world.checks.last_retry_due_at)
             if scheduler.now > max(since, busy_until) + QUIET_S:
                 break
             assert scheduler.now < began + 600, "the work never ends"
@@ -285,7 +272,7 @@ class QueueMachine(RuleBasedStateMachine):
         world = self.world
         for node in world.nodes:
             node.spawn(node.close)
-        world.let_pass(2 * DURATIONS["hang"])
+        world.let_pass(2 * SECONDS_MAX)
         left = [it.name for it in world.scheduler.threads[1:]]
         assert set(left) <= {"loop"}, f"these threads are left after close: {left}"
         assert all(node.calls_under_way == 0 for node in world.nodes), "a call never returns"
@@ -297,7 +284,7 @@ class QueueMachine(RuleBasedStateMachine):
         world = self.world
         stored = {world.labels[task_id] for task_id in world.storage.ids()}
         for dead in world.storage.dead_tasks():
-            world.promises.check_dead(dead)
+            world.checks.check_dead(dead)
         world.record(events.Seen(world.dead_labels(), stored))
         rules = events.Rules(world.storage.is_shared, max(2, world.limits.crashes_max))
         judge(world.history, rules)
@@ -343,7 +330,8 @@ def search(storage: str, examples: int, *, shrinks: bool = True, repeatable: boo
             max_examples=examples,
             stateful_step_count=12,
             deadline=None,
-            phases=list(Phase)[:-1] if shrinks else [Phase.generate],
+            database=None,
+            phases=[Phase.generate, Phase.shrink] if shrinks else [Phase.generate],
             derandomize=repeatable,
             report_multiple_bugs=False,
             suppress_health_check=list(HealthCheck),
@@ -367,5 +355,6 @@ def quiet() -> Iterator[None]:
 
 
 @pytest.mark.parametrize("storage", STORAGES)
-def test_random_histories(storage: str) -> None:
-    search(storage, examples=200)
+@pytest.mark.parametrize("examples", [100, pytest.param(1000, marks=pytest.mark.slow)])
+def test_random_histories(storage: str, examples: int) -> None:
+    search(storage, examples)

@@ -4,22 +4,19 @@ A random history seldom has a fault at the one step where it matters. A *story* 
 sequence of the rules of test_queue.py. It first runs without a fault, to list the seams that it
 passes. Each later run, or *telling*, has another schedule and a fault at one of these seams. The
 same checks apply as in test_queue.py.
-
-Some steps are too rare for such a sample. For those, `EVERY_PASSAGE` injects a fault at each
-passage of a seam in turn.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
+from itertools import cycle, islice
 from random import Random
 
 import pytest
 
 from derived.queue_inputs import DAMAGE, ERRORS, REFUSED, WRITE_ONCE
 from derived.queue_storages import LEASE_S, STORAGES
-from derived.queue_world import Trap, Work
+from derived.queue_world import How, Settings, Trap, Work
 from derived.test_queue import FAULTS, QueueMachine, quiet  # noqa: F401
 from lychgate.queue.policy import Limits
 
@@ -37,19 +34,41 @@ def story(workers: int, limits: Limits) -> Callable[[Story], Story]:
     return declare
 
 
+DURATIONS = {"short": (0.1, 0.4), "long": (2.0, 4.0), "hang": (12.0, 20.0)}
+
+
+def step_of(machine: QueueMachine, word: str) -> str | float:
+    """Return the step of a script for a word. Each telling has other durations."""
+    return machine.world.scheduler.random.uniform(*DURATIONS[word]) if word in DURATIONS else word
+
+
 def enqueue(machine: QueueMachine, steps: str, then: float, delay: float | None = None) -> None:
     """Enqueue one task for each word of `steps`. Every run of that task takes that step."""
-    machine.enqueue(0, [Work((step,)) for step in steps.split()], delay, [], then)
+    works = [Work((step_of(machine, word),)) for word in steps.split()]
+    machine.enqueue([0], works, how(machine, delay), [], then)
+
+
+def how(machine: QueueMachine, delay: float | None = None, key: str | None = None) -> How:
+    """Return options with this delay and this key, for a way to enqueue that varies."""
+    random, has_transactions = machine.world.scheduler.random, machine.storage == "sqlite"
+    commits = True if has_transactions and random.random() < 0.2 else None
+    return How(delay, random.randrange(4), key, commits, random.random() < 0.8)
 
 
 @story(2, Limits(concurrency=1))
 def two_workers(machine: QueueMachine) -> None:
-    machine.enqueue(0, [Work(("fail", "hang")), Work(("short",))], None, [], 4.0)
+    machine.enqueue(
+        [0],
+        [Work(("fail", step_of(machine, "hang"))), Work((step_of(machine, "short"),))],
+        How(),
+        [],
+        4.0,
+    )
 
 
 @story(2, Limits(concurrency=1))
 def every_outcome(machine: QueueMachine) -> None:
-    machine.enqueue(0, [Work(("fail", "fail", "succeed")), Work()], None, [], 3.0)
+    machine.enqueue([0], [Work(("fail", "fail", "succeed")), Work()], How(), [], 3.0)
 
 
 @story(1, Limits(concurrency=3))
@@ -110,13 +129,13 @@ def killer(machine: QueueMachine) -> None:
 
 @story(1, Limits(concurrency=2))
 def operators(machine: QueueMachine) -> None:
-    machine.enqueue(0, [Work(("fail", "fail", "short"))], None, [], 4.0)
+    machine.enqueue([0], [Work(("fail", "fail", step_of(machine, "short")))], How(), [], 4.0)
     machine.retry_dead([(0, False), (0, True)], [], 4.0)
 
 
 @story(1, Limits(concurrency=2))
 def power_cut_after_a_retry(machine: QueueMachine) -> None:
-    machine.enqueue(0, [Work(("fail", "fail", "short"))], None, [], 4.0)
+    machine.enqueue([0], [Work(("fail", "fail", step_of(machine, "short")))], How(), [], 4.0)
     machine.retry_dead([(0, False)], [], 0.0)
     machine.strike(0, "power cut", 0.0, 0.0)
 
@@ -159,13 +178,14 @@ def back_pressure(machine: QueueMachine) -> None:
 
 @story(1, Limits(concurrency=2))
 def keys(machine: QueueMachine) -> None:
-    machine.enqueue_with_key(0, Work(("long",)), None, 2, 1.0)
-    machine.enqueue_with_key(0, Work(), 0.3, 2, 0)
+    long = [Work((step_of(machine, "long"),))]
+    for works, delay, then in ((long, None, 1.0), (long, None, 1.0), ([Work()], 0.3, 0)):
+        machine.enqueue([0, 1], works, how(machine, delay, "key"), [], then)
 
 
 @story(0, Limits(concurrency=1, unloadable_timeout=4.0))
 def old_release(machine: QueueMachine) -> None:
-    machine.enqueue(0, [Work(name="new")], None, [], 1.0)
+    machine.enqueue([0], [Work(name="new")], How(), [], 1.0)
     machine.start_process(False, True, True, 10.0)
     machine.retry_dead([(1, False), (1, True)], [], 1.0)
 
@@ -182,29 +202,31 @@ def clock_jumps(machine: QueueMachine) -> None:
 @story(1, Limits(concurrency=3))
 def retry_policies(machine: QueueMachine) -> None:
     steps = machine.world.scheduler.random.sample(sorted(ERRORS), 2)
-    machine.enqueue(0, [Work((step, step, "succeed"), "class") for step in steps], None, [], 2.0)
+    machine.enqueue([0], [Work((step, step, "succeed"), "class") for step in steps], How(), [], 2.0)
 
 
 @story(1, Limits(concurrency=1))
 def crashes_between_failures(machine: QueueMachine) -> None:
-    machine.enqueue(0, [Work(("kill", "fail", "succeed"), "class")], None, [], 1.0)
+    machine.enqueue([0], [Work(("kill", "fail", "succeed"), "class")], How(), [], 1.0)
     machine.start_process(machine.is_async, False, True, 1.0)
 
 
 @story(1, Limits(concurrency=2, unloadable_timeout=1.0))
 def bad_values(machine: QueueMachine) -> None:
     random = machine.world.scheduler.random
-    machine.enqueue(0, [Work(value=random.choice(sorted(REFUSED)))], None, [], 0.0)
+    machine.enqueue([0], [Work(value=random.choice(sorted(REFUSED)))], How(), [], 0.0)
     works = [Work(value=value) for value in random.sample(sorted(DAMAGE), 3)]
     works += [Work((step,), value=WRITE_ONCE) for step in ("succeed", "fail")]
-    machine.enqueue(0, [*works, Work(("fail for good", "succeed"))], None, [], 3.0)
+    machine.enqueue([0], [*works, Work(("fail for good", "succeed"))], How(), [], 3.0)
     machine.retry_dead([(0, False), (0, True)], [], 1.0)
 
 
 @story(1, Limits(concurrency=2))
 def second_copy(machine: QueueMachine) -> None:
     """On disk, two processes that retry one dead task may each store its successor."""
-    machine.enqueue(0, [Work(("fail for good", "long", "succeed"))], None, [], 1.0)
+    machine.enqueue(
+        [0], [Work(("fail for good", step_of(machine, "long"), "succeed"))], How(), [], 1.0
+    )
     if not machine.world.storage.is_for_one_process:
         machine.start_process(False, False, False, 0.0)
     machine.retry_dead([(0, False), (1, False)], [], 4.0)
@@ -223,9 +245,15 @@ def tell(name: str, storage: str, random: Random, traps: list[Trap]) -> list[str
     function, limits, workers = STORIES[name]
     machine = type("QueueMachine", (QueueMachine,), {"storage": storage})()
     try:
-        frequency, switching = random.choice([0.0, 0.5, 2.0]), random.choice([0.1, 0.5, 1.0])
-        seed, is_async = random.randrange(2**16), random.random() < 0.5
-        machine.begin(limits, frequency, seed, switching, is_async, workers, [], [], 0)
+        settings = Settings(
+            limits,
+            fsync_frequency=random.choice([0.0, random.uniform(0, 2)]),
+            time_limit=random.uniform(5, 11),
+            seed=random.randrange(2**16),
+            switching=random.uniform(0.1, 1),
+            is_async=random.random() < 0.5,
+        )
+        machine.begin(settings, workers, [], [])
         machine.world.traps += [trap for trap in traps if machine.allows(trap.fault)]
         function(machine)
         return list(machine.world.seams_passed)
@@ -233,63 +261,34 @@ def tell(name: str, storage: str, random: Random, traps: list[Trap]) -> list[str
         machine.teardown()
 
 
-def sweep(name: str, storage: str, times: int, seed: int = 0, at: str | None = None) -> None:
-    """Run a story many times, with a fault at the seam `at` or at a random kind of seam."""
-    random = Random(seed)
+def sweep(name: str, storage: str, times: int, seed: int = 0) -> None:
+    """Run a story many times. The faults strike the kinds of seam in turn."""
+    random = Random(f"{name} {storage} {seed}")
     seams = tell(name, storage, random, [])
-    for telling in range(times):
-        seam = at or random.choice(sorted(set(seams)))
+    kinds = random.sample(sorted(set(seams)), len(set(seams)))
+    for telling, seam in enumerate(islice(cycle(kinds), times)):
         fault = random.choice(["error", "error", "error", "stall", "stall", *FAULTS])
-        seconds = random.choice([1.0, 3 * LEASE_S, 3 * LEASE_S])
-        trap = Trap(seam, random.randrange(seams.count(seam) or 1), fault, seconds)
-        with noting(f"This is telling {telling} of {name} on {storage}, with {trap}."):
+        trap = Trap(
+            seam, random.randrange(seams.count(seam)), fault, random.uniform(0, 3 * LEASE_S)
+        )
+        try:
             tell(name, storage, random, [trap])
+        except AssertionError as failure:
+            failure.add_note(f"This is telling {telling} of {name} on {storage}, with {trap}.")
+            raise
 
 
-@contextmanager
-def noting(note: str) -> Iterator[None]:
-    try:
-        yield
-    except AssertionError as failure:
-        failure.add_note(note)
-        raise
+TELLINGS = {"memory": 5, "plain": 12, "disk": 15, "sqlite": 15}
 
 
 @pytest.mark.parametrize("storage", STORAGES)
 @pytest.mark.parametrize("name", STORIES)
 def test_a_story_with_a_fault(name: str, storage: str) -> None:
-    sweep(name, storage, times=8 if storage == "memory" else 25)
+    sweep(name, storage, TELLINGS[storage])
 
 
-TELLINGS_MIN = 30
-EVERY_PASSAGE = [
-    # A worker loses its lease while it holds a claim.
-    ("every_outcome", "sqlite", "freeze", ("after claim", "before finish", "after finish")),
-    # A call of the store takes effect, and its result is lost.
-    ("every_outcome", "sqlite", "error", ("after claim", "after finish")),
-    # An operator retries a dead task that another operator retried long ago.
-    ("operators", "sqlite", "stall", ("before retry_dead",)),
-    ("operators", "disk", "stall", ("before retry_dead",)),
-    # The power fails when a dead task is removed, and only the task that replaces it is left.
-    ("operators", "disk", "power cut", ("after retry_dead",)),
-    # The backend fails in a tick.
-    ("lone_producer", "disk", "error", ("inside heartbeat",)),
-]
-
-
-@pytest.mark.parametrize(("name", "storage", "fault", "seams"), EVERY_PASSAGE)
-def test_a_fault_at_every_passage(
-    name: str, storage: str, fault: str, seams: tuple[str, ...]
-) -> None:
-    tellings = 0
-    for seed in range(TELLINGS_MIN):
-        passed = tell(name, storage, Random(seed), [])
-        for seam in seams:
-            for skip in range(passed.count(seam)):
-                trap = Trap(seam, skip, fault, 3 * LEASE_S)
-                with noting(f"This telling has the seed {seed} and {trap}."):
-                    tell(name, storage, Random(seed), [trap])
-                tellings += 1
-        if tellings >= TELLINGS_MIN:
-            break
-    assert tellings >= TELLINGS_MIN, "the story seldom passes these seams"
+@pytest.mark.slow
+@pytest.mark.parametrize("storage", STORAGES)
+@pytest.mark.parametrize("name", STORIES)
+def test_a_story_with_many_more_faults(name: str, storage: str) -> None:
+    sweep(name, storage, 4 * TELLINGS[storage], seed=1)

@@ -7,7 +7,8 @@
     scheduler  runs real threads one at a time, under a virtual clock.
     stepping   lets a machine stop a thread of that scheduler before any system call.
     host       is a simulated computer, which a power cut restarts.
-    events     defines the history of a queue, and `judge` checks it against the specification.
+    events     defines the history of a queue, and `judge` holds each of its tasks to OneTask.tla.
+    threads    holds each thread of a worker to OneThread.tla.
 
 No tool imports this package. `./dev walk` and `./dev chapters` start it as a process (`__main__`).
 """

@@ -24,6 +24,9 @@ from typing import Any, NamedTuple, TypeVar
 R = TypeVar("R")
 
 EPOCH = 1_700_000_000.0
+_TICKS_PER_SECOND = 2**20
+"""Time moves in whole ticks, which a float can add to EPOCH exactly. Otherwise, a thread could wait
+for a rounding error, which a real clock would pass at once and this one never does."""
 _STEPS_AT_ONE_TIME_MAX = 100_000
 
 
@@ -202,11 +205,13 @@ class Scheduler:
                 self._before_time_moves()
             except Exception as error:
                 self.failures.append(error)
-            self.now, self._progress_at_step = soonest, self.steps
-        if self.failures or times[0] == soonest:
+            ticks = soonest * _TICKS_PER_SECOND
+            self.now = ticks if ticks == math.inf else math.ceil(ticks) / _TICKS_PER_SECOND
+            self._progress_at_step = self.steps
+        if self.failures or times[0] <= self.now:
             self.current, self._progress_at_step = self._driver, self.steps
         else:
-            ready = [it for it, at in zip(self.threads, times, strict=True) if at == soonest]
+            ready = [it for it, at in zip(self.threads, times, strict=True) if at <= self.now]
             self.current = self.random.choice([it for it in ready if not it.goes_last] or ready)
 
 

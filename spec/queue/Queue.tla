@@ -316,9 +316,26 @@ LifeOf(i) ==
 One(t) == INSTANCE OneTask WITH life <- LifeOf(Newest(t)), Modulus <- 100, Loadable <- TRUE
 EachTaskLivesAsPromised == [][\A t \in Tasks : One(t)!Next \/ UNCHANGED LifeOf(Newest(t))]_vars
 
+\* Each thread lives as OneThread.tla says.  The grace period may end at once after a stop.
+KindOf(s) == IF thread[s].row.interrupted THEN "interrupted"
+             ELSE IF IsSuspect(JobOf(s)) /\ ~IsAt(s, "begin") THEN "suspect" ELSE "ready"
+TaskOf(s) ==
+  CASE thread[s].at \in {"idle", "claim"} -> [at |-> "idle"]
+    [] IsAt(s, "run") -> [at |-> "running"]
+    [] IsAt(s, "finish") ->
+         [at |-> IF thread[s].run \in {"none", "running"} THEN "sent" ELSE "ran",
+          outcome |-> IF thread[s].outcome.kind = "buried" THEN "dead" ELSE thread[s].outcome.kind]
+    [] OTHER -> [at |-> "claimed", kind |-> KindOf(s), inLease |-> thread[s].inLease]
+Thread(s) == INSTANCE OneThread WITH
+               task <- TaskOf(s), phase <- IF mode[s[1]] = "stopping" THEN "past grace" ELSE "running"
+EachThreadLivesAsPromised ==
+  [][\A s \in Slots : IF mode'[s[1]] = "down" THEN Thread(s)!Restart
+                      ELSE Thread(s)!Step \/ UNCHANGED Thread(s)!vars]_vars
+
 THEOREM Spec => /\ [](NothingIsLost /\ NothingIsHoarded /\ StopsAreFree /\ NeighboursSurvive)
                 /\ [](SuppressedIsServed /\ KeyIsUnique) /\ RepeatsHaveACause /\ RunsAreClaimed
                 /\ StopIsObeyed /\ [](AttemptsHaveACause /\ RetriesAreUsedUp)
+THEOREM Spec => EachThreadLivesAsPromised
 THEOREM Atomic /\ Spec => EachTaskLivesAsPromised
 
 \* PROGRESS.  Threads keep running, time passes, and a worker that has ended is replaced.
