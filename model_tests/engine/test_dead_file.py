@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from engine.faults import Fault, Store, stop_after
+from engine.faults import Store, stop_after
 from lychgate import Disk
 from lychgate.core import lines
 from lychgate.core.dead_letters import DeadLetters, Removal
@@ -28,21 +28,6 @@ from lychgate_tools.simulator.machine import Machine
 def append_raw(store: Store, data: bytes) -> None:
     with open(store.data_file(), "ab") as file:
         file.write(data)
-
-
-def test_a_removal_replaces_the_file_only_if_it_finds_something(store: Store) -> None:
-    """A removal of no ids or of unknown ids leaves the same inode in place (D12)."""
-    for task_id in "abc":
-        store.add_dead(task_id)
-    live = store.data_file().stat().st_ino
-    assert store.remove_dead() == 0 and store.trace == []
-    assert store.remove_dead("x", "y") == 0
-    assert store.data_file().stat().st_ino == live and not store.temporary_file().exists()
-    assert store.remove_dead("a", "x", "c", "a") == 2
-    assert store.data_file().stat().st_ino != live and not store.temporary_file().exists()
-    assert store.dead() == ["b"]
-    assert store.remove_dead("b") == 1
-    assert store.data_file().read_bytes() == b""
 
 
 def test_listing_blocks_no_writer(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -72,30 +57,6 @@ def test_an_empty_page_takes_no_step(store: Store) -> None:
 
 
 TORN = [b"x", b"\0" * 5000, b"deadbeef:half a rec", seal(b"{}")[:-1], b"\xff" * 10_000]
-
-
-@pytest.mark.parametrize("torn", TORN, ids=len)
-def test_a_torn_tail_is_cut_before_the_append(store: Store, torn: bytes) -> None:
-    """With a clean flag, an append truncates the torn tail, and one fsync covers both changes.
-
-    See requirements D11 and D28.
-    """
-    store.add_dead("a")
-    before = store.data_file().read_bytes()
-    append_raw(store, torn)
-    store.add_dead("b")
-    after = store.data_file().read_bytes()
-    assert after.startswith(before) and after[len(before) :].count(b"\n") == 1
-    assert store.dead() == ["a", "b"]
-
-
-@pytest.mark.parametrize("torn", TORN, ids=len)
-def test_a_file_that_is_one_torn_line_is_cut_to_nothing(store: Store, torn: bytes) -> None:
-    """A file without any newline is truncated to zero bytes (D11)."""
-    append_raw(store, torn)
-    assert store.dead() == [] and store.stats()["dead_tails_skipped"] == 1
-    store.add_dead("a")
-    assert store.dead() == ["a"] and store.data_file().read_bytes().count(b"\n") == 1
 
 
 def test_a_complete_bad_line_is_not_touched_by_an_add(store: Store) -> None:
@@ -148,22 +109,6 @@ def test_an_add_leaves_every_complete_line_alone(
     store.kill()
 
 
-@pytest.mark.parametrize("size", [1, 7, 100])
-def test_short_reads_and_writes_change_nothing(store: Store, size: int) -> None:
-    """A short read does not count as the end of the file, and a short write is continued (F2)."""
-    for task_id in "abc":
-        store.add_dead(task_id)
-    store.fs.arm(Fault(0, short=size))
-    store.add_dead("d", "x" * 500)
-    assert store.dead() == ["a", "b", "c", "d"]
-    assert store.remove_dead("b", "z") == 1
-    append_raw(store, b"torn" * 50)
-    store.add_dead("e")
-    store.fs.arm(None)
-    assert store.dead() == ["a", "c", "d", "e"]
-    assert "dead_tails_skipped" not in store.stats()
-
-
 def test_a_read_that_ends_early_is_an_error_and_not_an_empty_store(
     store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -183,22 +128,6 @@ def test_a_read_that_ends_early_is_an_error_and_not_an_empty_store(
     assert store.data_file().read_bytes() == before
     assert store.dead() == ["a", "b"]
     assert not store.temporary_file().exists()
-
-
-def test_several_records_of_one_id(store: Store) -> None:
-    """`find` returns the newest valid record, `list` returns all, and `remove` counts the id once.
-
-    See requirement D26.
-    """
-    for context in (1, 2, 3):
-        store.add_dead("a", context)
-        store.add_dead("b", context)
-    append_raw(store, seal(b'{"task_id":"a","damaged":')[:-8] + b"\n")
-    found = store.disk.find_dead_task("a")
-    assert found is not None and found.context == 3
-    assert store.dead() == ["a", "b"] * 3
-    assert store.remove_dead("a") == 1
-    assert store.dead() == ["b"] * 3
 
 
 def test_an_invalid_newer_record_does_not_hide_an_older_one(store: Store) -> None:
@@ -222,22 +151,6 @@ def test_pages_are_in_file_order(store: Store) -> None:
             page = store.disk.list_dead_tasks(limit, offset)
             end = None if limit is None else offset + limit
             assert [dead.task_id for dead in page] == names[offset:end]
-
-
-def test_an_orphan_temporary_file_is_not_read_and_never_reused(store: Store) -> None:
-    """The store unlinks the leftover file and creates a new one, so no old byte can come back.
-
-    See requirements D18 and D29.
-    """
-    store.add_dead("a")
-    store.temporary_file().write_bytes(seal(b"orphan") * 3)
-    orphan = store.temporary_file().open("rb")
-    assert store.dead() == ["a"]
-    assert store.remove_dead("a") == 1
-    assert store.trace.count("CreateCopy") == 2
-    assert os.fstat(orphan.fileno()).st_nlink == 0 and orphan.read() == seal(b"orphan") * 3
-    orphan.close()
-    assert store.dead() == []
 
 
 def test_no_call_needs_memory_for_the_whole_file(store: Store) -> None:

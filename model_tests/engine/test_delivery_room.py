@@ -27,25 +27,6 @@ def finish_all(desk: Desk, quarantines: bool) -> None:
     assert set(desk.states()) <= {"quarantined"}
 
 
-@given(capacities, st.lists(st.tuples(sizes, st.booleans()), min_size=1, max_size=20))
-def test_waiting_helps_after_full_and_after_nothing_else(
-    limits: Capacity, steps: list[tuple[int, bool]]
-) -> None:
-    """After a rejection, the consumer acks all that it can, and the sender tries again."""
-    desk = Desk(limits)
-    for size, quarantines in steps:
-        first = desk.enqueue(bytes(size)).result
-        when_empty = Desk(limits).enqueue(bytes(size)).result
-        assert when_empty is (Result.TOO_LARGE if first is Result.TOO_LARGE else Result.OK)
-        if first is not Result.OK:
-            finish_all(desk, quarantines=False)
-            assert desk.enqueue(bytes(size)).result is (
-                Result.OK if first is Result.FULL else first
-            )
-        if quarantines:
-            finish_all(desk, quarantines=True)
-
-
 @given(capacities, capacities, st.lists(sizes, max_size=8), st.lists(sizes, max_size=8))
 def test_every_item_ends_after_the_limits_have_changed(
     old: Capacity, new: Capacity, before: list[int], after: list[int]

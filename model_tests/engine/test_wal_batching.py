@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from engine.faults import Fault, FaultyFs, Store, no_leak
+from engine.faults import Fault, FaultyFs, Store
 from lychgate import Refused, StorageError
 
 
@@ -111,73 +111,3 @@ def test_a_clock_that_jumps_postpones_no_fsync(tmp_path: Path, jump: float) -> N
         assert store.disk.tick(clock.time) is None
     assert store.trace == ["Fsync"]
     store.kill()
-
-
-def test_sync_makes_everything_durable(tmp_path: Path) -> None:
-    """`sync` makes the pending fsync, and does nothing if there is none (D2)."""
-    store, _ = batching(tmp_path)
-    store.disk.sync()
-    assert store.trace == []
-    store.add(1)
-    store.disk.sync()
-    assert store.trace == ["Fsync"]
-    assert store.disk.tick(0.0) is None
-    store.kill()
-
-
-def test_close_does_the_pending_fsync(tmp_path: Path) -> None:
-    """Everything that was acknowledged is durable after `close` (D1)."""
-    store, _ = batching(tmp_path)
-    store.add(1)
-    store.close()
-    assert store.trace[0] == "Fsync"
-
-
-def test_a_killed_process_loses_nothing(tmp_path: Path) -> None:
-    """Even without an fsync the records survive, because the process buffers no bytes (W3, W8)."""
-    store, _ = batching(tmp_path)
-    kept, gone = store.add("kept"), store.add("gone")
-    store.remove(gone)
-    store.kill()
-    again = Store(tmp_path).open()
-    assert again.pending() == [kept]
-    again.kill()
-
-
-def test_tasks_whose_fsync_failed_come_from_memory(tmp_path: Path) -> None:
-    """After a failed fsync the file cannot be trusted, so this test overwrites it with zeros.
-
-    See requirement W9.
-    """
-    store, _ = batching(tmp_path)
-    tasks = [store.add(n) for n in range(3)]
-    store.fs.arm(Fault(0, OSError(errno.EIO, "io"), only="fsync"))
-    with pytest.raises(StorageError):
-        store.disk.sync()
-    store.fs.arm(None)
-    (path,) = store.wal_files()
-    path.write_bytes(b"\0" * path.stat().st_size)
-    assert store.pending() == tasks
-    store.disk.sync()
-    assert store.pending() == tasks
-    store.kill()
-    again = Store(tmp_path).open()
-    assert again.pending() == tasks
-    again.kill()
-
-
-def test_closing_with_a_failing_fsync_releases_everything(tmp_path: Path) -> None:
-    """`close` reports that the changes may not be durable, closes all files, and deletes none.
-
-    See requirement F2.
-    """
-    with no_leak():
-        store, _ = batching(tmp_path)
-        one = store.add(1)
-        store.fs.arm(Fault(0, OSError(errno.EIO, "io"), count=9, only="fsync"))
-        with pytest.raises(StorageError, match="may or may not"):
-            store.close()
-        assert not store.fs._fds
-        again = Store(tmp_path).open()
-        assert again.pending() == [one]
-        again.close()

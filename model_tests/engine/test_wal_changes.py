@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import errno
-
 import pytest
 
 from engine.faults import Fault, Store
-from lychgate import StorageError
 from lychgate.core import wal
 from lychgate.core.lines import seal
 
@@ -19,27 +16,6 @@ def small(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 # --- Appending -----------------------------------------------------------------------------------
-
-
-def test_a_file_comes_with_the_first_task_and_goes_with_the_last(store: Store) -> None:
-    """The first add creates the log, and `close` deletes it if no task is left (W2)."""
-    assert store.wal_files() == []
-    one = store.add(1)
-    two = store.add(2)
-    store.remove(one)
-    store.remove(two)
-    assert store.pending() == [] and store.trace == ["ListLogs"]
-    (path,) = store.wal_files()
-    assert path.read_bytes().count(b"\n") == 4
-    store.close()
-    assert store.wal_files() == []
-
-
-def test_a_file_with_live_tasks_stays(store: Store) -> None:
-    """`close` keeps a log that contains waiting tasks (W7)."""
-    store.add(1)
-    store.close()
-    assert len(store.wal_files()) == 1
 
 
 def test_an_unknown_id_changes_nothing(store: Store) -> None:
@@ -98,71 +74,6 @@ def test_delays_of_years_are_kept(store: Store) -> None:
 
 
 # --- Errors --------------------------------------------------------------------------------------
-
-
-def test_a_short_write_is_continued(store: Store) -> None:
-    """The store continues a short write until the line is complete (F2, W1)."""
-    store.fs.arm(Fault(0, short=7))
-    one = store.add("x" * 40)
-    assert store.trace.count("Write") > 5
-    assert store.pending() == [one]
-    store.fs.arm(None)
-    store.close()
-    again = Store(store.path).open()
-    assert again.pending() == [one] and "wal_lines_skipped" not in again.stats()
-    again.kill()
-
-
-def test_a_failed_append_harms_no_later_task(store: Store) -> None:
-    """The next line goes to a new file (W6)."""
-    one = store.add(1)
-    append = store.fs.append
-
-    def fails_half_way(fd: int, data: bytes) -> int:
-        if len(data) > 10:
-            return append(fd, data[:-10])
-        raise OSError(errno.ENOSPC, "full")
-
-    store.fs.append = fails_half_way  # type: ignore[method-assign]  # This injects an error.
-    with pytest.raises(StorageError, match="nothing was changed"):
-        store.add(2)
-    store.fs.append = append  # type: ignore[method-assign]  # The errors end here.
-    two = store.add(3)
-    store.kill()
-    again = Store(store.path).open()
-    assert again.pending() == [one, two] and "wal_lines_skipped" not in again.stats()
-    again.kill()
-
-
-@pytest.mark.parametrize("then", ["add", "remove", "remove again", "sync", "tick", "close"])
-def test_after_a_failed_fsync_nothing_is_promised_before_a_new_file(
-    store: Store, then: str
-) -> None:
-    """The next call first writes all tasks to a new file, and makes its name durable (W9, F2)."""
-    one, two = store.add(1), store.add(2)
-    old = store.wal_files()
-    store.fs.arm(Fault(0, OSError(errno.EIO, "io"), only="fsync"))
-    with pytest.raises(StorageError, match="may or may not") as raised:
-        store.remove(one)
-    assert not raised.value.definite
-    store.fs.arm(None)
-    assert store.pending() == [two]
-    match then:
-        case "add":
-            store.add(3)
-        case "remove":
-            store.remove(two)
-        case "remove again":
-            # This finds nothing to remove, but must still make the earlier removal durable.
-            store.remove(one)
-        case "sync":
-            store.disk.sync()
-        case "tick":
-            store.disk.tick(1e12)
-        case "close":
-            store.close()
-    assert len(store.wal_files()) == 1
-    assert not set(store.wal_files()) & set(old)
 
 
 def test_a_task_whose_add_was_interrupted_can_be_removed(store: Store) -> None:

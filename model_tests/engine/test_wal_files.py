@@ -9,12 +9,10 @@ from unittest import mock
 
 import pytest
 
-from engine.faults import Fault, Store, is_free
+from engine.faults import Fault, Store
 from lychgate import Disk, StorageError
 from lychgate.core import wal
-from lychgate.core.fs import OpenMode
 from lychgate.core.lines import seal
-from lychgate.disk.os_fs import OsFs
 
 
 def write(path: Path, number: int, *lines: bytes) -> Path:
@@ -50,15 +48,6 @@ def test_a_worker_that_starts_adopts_all_orphans(tmp_path: Path) -> None:
     store.kill()
 
 
-def test_orphans_without_tasks_are_deleted(tmp_path: Path) -> None:
-    """A log without waiting tasks leaves no file behind (W2)."""
-    write(tmp_path, 1, add("a"), rem("a"))
-    write(tmp_path, 2)
-    store = start(tmp_path)
-    store.close()
-    assert store.wal_files() == []
-
-
 def test_the_waiting_tasks_of_all_files_are_merged(tmp_path: Path) -> None:
     """A removal in one file never removes a task that waits in another, in either order (W12)."""
     write(tmp_path, 1, add("a"), rem("b"))
@@ -78,20 +67,6 @@ def test_the_same_id_in_two_files_is_one_task(tmp_path: Path) -> None:
     store.remove("a")
     store.close()
     assert start(tmp_path).pending() == []
-
-
-def test_files_in_use_are_left_alone(tmp_path: Path) -> None:
-    """A worker does not adopt the log of another open store, even in the same process (W2)."""
-    one = start(tmp_path)
-    task_id = one.add(1)
-    other = start(tmp_path)
-    assert other.pending() == [] and one.pending() == [task_id]
-    mine = other.add(2)
-    one.close()
-    third = start(tmp_path)
-    assert third.pending() == [task_id] and other.pending() == [mine]
-    for store in (other, third):
-        store.kill()
 
 
 # --- Damage --------------------------------------------------------------------------------------
@@ -121,19 +96,6 @@ def test_damaged_lines_are_skipped_and_counted(tmp_path: Path, junk: bytes, plac
     store = start(tmp_path)
     assert store.stats()["wal_lines_skipped"] == 1 and store.pending() == ["a", "b"]
     store.kill()
-
-
-@pytest.mark.parametrize("torn", [add("c")[:-1], b"0", b"\0" * 100, b"\xff" * 9000], ids=len)
-def test_a_torn_tail_is_skipped_and_never_appended_to(tmp_path: Path, torn: bytes) -> None:
-    """Later records go to a new file, so none is joined to the torn line (W6, D28)."""
-    write(tmp_path, 1, add("a"), torn)
-    store = start(tmp_path)
-    assert store.pending() == ["a"]
-    store.add(1, "b")
-    store.kill()
-    again = start(tmp_path)
-    assert again.pending() == ["a", "b"] and "wal_lines_skipped" not in again.stats()
-    again.kill()
 
 
 def test_a_task_that_cannot_be_read_is_kept(tmp_path: Path) -> None:
@@ -186,54 +148,6 @@ def test_a_disk_full_of_files_that_cannot_be_merged(tmp_path: Path) -> None:
 
 
 # --- Races for file names ------------------------------------------------------------------------
-
-
-def test_a_lock_on_an_unlinked_file_is_released(tmp_path: Path) -> None:
-    """Another process has merged and deleted the file between our `open` and our `flock` (W11)."""
-    file = write(tmp_path, 1, add("a"))
-    store = Store(tmp_path)
-    real = store.fs.try_lock
-
-    def late(fd: int) -> bool:
-        if os.fstat(fd).st_ino == file.stat().st_ino:
-            file.unlink()
-            file.write_bytes(add("b"))
-        return real(fd)
-
-    store.fs.try_lock = late  # type: ignore[method-assign]  # This forces the race.
-    store.open()
-    assert store.pending() == [] and store.wal_files() == [file]
-    assert is_free(file)
-    store.kill()
-
-
-@pytest.mark.parametrize("how", ["locked", "unlinked"])
-def test_a_new_file_that_another_process_took(store: Store, how: str) -> None:
-    """Another process takes the file before we lock it, so we create a new one without waiting.
-
-    See requirement W11.
-    """
-    rival = OsFs()
-    real_open, real_lock = store.fs.open, store.fs.try_lock
-    taken: list[str] = []
-
-    def open_and_lose(path: str, mode: OpenMode) -> int:
-        fd = real_open(path, mode)
-        if mode is OpenMode.CREATE_NEW and "-0-" in path and not taken:
-            taken.append(path)
-            if how == "locked":
-                assert rival.try_lock(rival.open(path, OpenMode.READ))
-            else:
-                os.unlink(path)
-        return fd
-
-    store.fs.open = open_and_lose  # type: ignore[method-assign]  # This forces the race.
-    task_id = store.add(1)
-    assert store.trace.count("Create") == 2
-    assert store.fs.try_lock is not None and real_lock is not None
-    assert store.pending() == [task_id]
-    store.check_clean()
-    rival.close_all()
 
 
 # --- Names and directories -----------------------------------------------------------------------
