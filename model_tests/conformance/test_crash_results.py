@@ -12,6 +12,8 @@ import pytest
 from dev.cli import main as dev
 from dev.crash import results
 
+pytestmark = pytest.mark.slow
+
 PAGE = Path(__file__).parents[2] / "docs" / "crash-results.md"
 
 needs_strace = pytest.mark.skipif(

@@ -15,6 +15,8 @@ from dev.results.stores import ListedStore, Observation
 from lychgate_conformance.harness.case import LEVELS
 from lychgate_conformance.runner.case_runner import CaseRunner
 
+pytestmark = pytest.mark.slow
+
 PAGE = Path(__file__).parents[2] / "docs" / "results.md"
 NAME = "examples.third_party.litequeue_store:Full"
 
@@ -108,7 +110,6 @@ def test_one_store_can_be_measured_alone() -> None:
     assert "- litequeue LiteQueue: Later." in text and "| 0.10 |" in text
 
 
-@pytest.mark.slow
 def test_an_interrupted_run_writes_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     pytest.importorskip("litequeue")
     monkeypatch.setattr(CaseRunner, "run_case", Mock(side_effect=KeyboardInterrupt))

@@ -20,6 +20,8 @@ from dev.site.links import broken
 from lychgate_tools.page.figure import describe
 from lychgate_tools.ui import ExitCode
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).parents[2]
 
 
@@ -52,7 +54,6 @@ def test_the_pages_say_nothing_that_html_takes_for_a_tag(site: Path) -> None:
         assert not set(re.findall(r"</?[a-zA-Z][^>\n]*>", text)) - {"<br>"}, page.name
 
 
-@pytest.mark.slow
 def test_the_site_can_be_built_again(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """A new build replaces the files of the old one, and never deletes a file of the user."""
     place = tmp_path / "made"

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from engine.delivery_behaviour import Desk
+from engine.test_delivery_behaviour import Desk
 from lychgate import DeliveryLimits, Result
 from lychgate.delivery.format import U32_MAX
 from lychgate.delivery.limits import Capacity

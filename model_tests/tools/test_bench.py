@@ -13,6 +13,8 @@ from dev.bench.measure import compare
 from dev.cli import main as dev
 from lychgate_tools.sql_server import PostgresServer
 
+pytestmark = pytest.mark.slow
+
 
 def _side(name: str, log: list[str], seconds: float) -> Callable[[], float]:
     def side() -> float:
@@ -36,7 +38,6 @@ def test_ratio_is_the_median_of_the_rounds() -> None:
     assert compare(lambda: next(ours), lambda: next(theirs), 1)[2] == 2.0
 
 
-@pytest.mark.slow
 @pytest.mark.skipif(
     not all(map(find_spec, ("persistqueue", "litequeue", "huey"))),
     reason="the other queues are not installed; ./test --all installs them",

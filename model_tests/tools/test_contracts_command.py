@@ -12,6 +12,8 @@ from dev import contracts
 from dev.cli import main as dev
 from dev.contracts import Contract, explore, find, judge
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize(
     ("stdout", "stderr", "code", "verdict"),
@@ -46,7 +48,6 @@ def test_async_contracts_are_unreached() -> None:
     assert explore(Contract("m.g", True), 1.0).verdict == "unreached"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("body", "seconds", "verdict", "code"),
     [

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from itertools import combinations
 
+import pytest
+
 from dev.litmus.blocklog import (
     BLOCK_BYTES,
     Entry,
@@ -18,6 +20,8 @@ from dev.litmus.blocklog import (
     rounds,
     windows,
 )
+
+pytestmark = pytest.mark.slow
 
 
 def block(number: int, letter: str) -> Write:

@@ -5,8 +5,12 @@ from __future__ import annotations
 import errno
 import struct
 
+import pytest
+
 from dev.litmus.blocklog import BLOCK_BYTES, Flush, Mark, Write
 from dev.litmus.fuse import OLD, BlockServer
+
+pytestmark = pytest.mark.slow
 
 READ, WRITE, FSYNC, INIT, OPEN, GETATTR, FORGET, LOOKUP = 15, 16, 20, 26, 14, 3, 2, 1
 SIZE = 16 * BLOCK_BYTES

@@ -12,6 +12,8 @@ from dev.litmus.handbook import BEGIN, END, GROUPS, PROGRAMS, portable, rewritte
 from lychgate_tools.litmus.programs import LITMUS
 from lychgate_tools.ui import ExitCode
 
+pytestmark = pytest.mark.slow
+
 DOCS = Path(__file__).parents[2] / "docs"
 MEASURED = page.read(DOCS / "litmus.md")
 

@@ -21,6 +21,8 @@ from dev.litmus.judge import Judge
 from lychgate_tools.litmus.programs import LITMUS
 from lychgate_tools.ui import ExitCode
 
+pytestmark = pytest.mark.slow
+
 PROGRAMS = [
     "append-in-block",
     "replace-no-fsync",
@@ -67,7 +69,6 @@ def processes_of(session: int) -> list[str]:
     return found
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("system", possible)
 @pytest.mark.timed
 def test_real_states_are_in_their_models(

@@ -19,6 +19,8 @@ from dev.main_job import JobPart, PartOutcome
 from lychgate_tools.ui import ExitCode
 from tools.programs import main, parse
 
+pytestmark = pytest.mark.slow
+
 PLACE = Path("/nowhere")
 PARTS = [
     *main_job.all_parts(PLACE),
@@ -133,7 +135,6 @@ def test_a_run_whose_parts_crash_ends_with_a_page_that_has_checked_nothing(
     assert html.count("? not checked") == 18 and "No module named no_such_module" in html
 
 
-@pytest.mark.slow
 def test_ctrl_c_ends_the_run_and_all_that_it_has_started(tmp_path: Path) -> None:
     """No process is left, whatever sessions the children have made."""
     reports = tmp_path / "reports"

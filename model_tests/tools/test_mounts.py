@@ -9,6 +9,8 @@ import pytest
 
 from dev.mounts import Mount, mount_of, parse_mountinfo
 
+pytestmark = pytest.mark.slow
+
 
 def test_mountinfo() -> None:
     """The parser handles both lists of options, escaped spaces, optional fields and other lines."""

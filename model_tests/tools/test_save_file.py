@@ -10,6 +10,8 @@ import pytest
 from conformance.browser import Browser
 from dev.site.save_file import DAMAGED_BIT, EMPTY_BIT, NEW_BIT, OLD_BIT, outcomes, page
 
+pytestmark = pytest.mark.slow
+
 POSIX, EXT4, XFS, BTRFS = range(4)
 
 

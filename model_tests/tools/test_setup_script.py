@@ -18,6 +18,8 @@ import pytest
 from dev.cli import DEV
 from engine import delivery_damage
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).resolve().parents[2]
 TOOLS = (
     "bash",

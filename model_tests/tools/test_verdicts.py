@@ -23,6 +23,8 @@ from lychgate_tools.check.spec_dir import TlcModel, own_spec
 from lychgate_tools.tlc import cfg
 from tools.programs import main, parse
 
+pytestmark = pytest.mark.slow
+
 TLC, MACHINE, SUITE = range(3)
 SIGNS = {"passed": "+", "partly checked": "~", "not checked": "?", "FAILED": "F"}
 ALL_PASSED = ["++++++"] * 3
@@ -231,7 +233,6 @@ def test_a_specification_with_other_variables_still_gets_its_page() -> None:
     assert "no picture" in rendered(with_model("DeadLetterBrokenNoLock", trace=trace))
 
 
-@pytest.mark.slow
 def test_real_reports_give_verdicts_and_a_counterexample(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
