@@ -6,10 +6,12 @@ The id of a task is any text, a slash, and the task's name in the specification.
 from __future__ import annotations
 
 import json
+from ast import literal_eval
 from functools import lru_cache
 from typing import Any
 from zlib import crc32
 
+from lychgate.records import JSON, Codec
 from lychgate_tools.tlc.values import Fn
 
 PREFIX = "p-"
@@ -21,6 +23,21 @@ AWKWARD = 'a:%41"\\\n\0é\U0001f600'
 
 File = Fn
 """A member of the set `File` of DeadLetter.tla."""
+
+
+class Literals:
+    """This codec is not JSON, so `Disk` must store its bytes in another way."""
+
+    name = "literals"
+
+    def dumps(self, value: object) -> bytes:
+        return f"{value!r}\n".encode()
+
+    def loads(self, data: bytes) -> object:
+        return literal_eval(data.decode())
+
+
+CODECS: list[Codec] = [JSON, Literals()]
 
 
 def text(length: int) -> str:

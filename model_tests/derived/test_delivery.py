@@ -19,7 +19,7 @@ from hypothesis.stateful import invariant
 from derived.delivery_system import REASONS, System, UnlimitedQueue, file_name
 from derived.test_delivery_space import STATES, claim_item
 from harness.host import STORE
-from harness.twin import State, Twin, action
+from harness.twin import State, Twin, action, load
 from harness.walk import run_examples, walk_every_edge
 from lychgate import StorageError
 from lychgate.core.lock import clean_flag
@@ -310,13 +310,20 @@ def _cells(state: State, name: str) -> Any:
     return state["fs"]["ino"][state["fs"]["dir"][name] - 1]["mem"]
 
 
-SMALL_MODELS = ["DeliveryTinyFaultKill", "DeliveryTinyCrash", "DeliveryTinyTwice"]
+SMALL_MODELS = [
+    "DeliveryTinyFaultKill",
+    "DeliveryTinyCrash",
+    "DeliveryTinyTwice",
+    "DeliveryTinyHurt",
+    "DeliveryTorn",
+]
 LARGER_MODELS = [
     "DeliveryTinyKill",
     "DeliveryTinyFault",
     "Delivery",
-    "DeliveryTorn",
     "DeliveryClose",
+    "DeliveryEnds",
+    "DeliveryDeleted",
 ]
 
 
@@ -325,6 +332,11 @@ LARGER_MODELS = [
 )
 def test_every_edge(model: str) -> None:
     walk_every_edge(Delivery, model)
+
+
+def test_the_small_models_take_every_action() -> None:
+    models = [load(Delivery, name) for name in SMALL_MODELS]
+    assert {rule for model in models for rule in model.states_by_rule} == set(models[0].rules)
 
 
 def test_random_behaviours() -> None:

@@ -206,7 +206,14 @@ class SqlStore(Twin):
         columns = "id, owner_id, slot, token, interruptions, task_key, serialized_task"
         select = f"SELECT {columns} FROM lychgate_tasks ORDER BY due_at, id"
         found = [
-            (int(task[-1]), (owner, slot) if owner else NO_SLOT, token, count > 0, bool(key), data)
+            (
+                int(task[-1]),
+                (owner, slot or 1) if owner else NO_SLOT,
+                token,
+                count > 0,
+                bool(key),
+                data,
+            )
             for task, owner, slot, token, count, key, data in self.read(select)
         ]
         rows = rows_of(state)
@@ -329,8 +336,9 @@ def test_every_edge(model: str) -> None:
 
 
 @pytest.mark.slow
-def test_every_edge_of_the_main_model() -> None:
-    walk_every_edge(SqlStore, "Sql")
+@pytest.mark.parametrize("model", ["Sql", "SqlTakenOver"])
+def test_every_edge_of_larger_models(model: str) -> None:
+    walk_every_edge(SqlStore, model)
 
 
 def test_random_behaviours() -> None:

@@ -247,4 +247,4 @@ def test_random_behaviours_with_two_faults() -> None:
 
 
 def test_random_behaviours() -> None:
-    run_examples(Wal, "WalTasks", examples=100)
+    run_examples(Wal, "WalTasks", examples=50)

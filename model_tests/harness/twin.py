@@ -67,6 +67,7 @@ class Model:
         self.name = name
         rules = getmembers(machine, lambda it: hasattr(it, "parameters"))
         self._parameters: dict[str, list[str]] = {rule: it.parameters for rule, it in rules}
+        self.rules = list(self._parameters)
         signatures = {
             action_of(rule): [machine.sets[it] for it in parameters if it != THEN]
             for rule, parameters in self._parameters.items()

@@ -1,0 +1,106 @@
+"""The twin of Sql.tla also runs the seven methods of `Sql`, which callers without a queue use.
+
+Each worker has one thread, and a `Sql` of its own. The methods cannot update a task or give it
+back, and do not renew a claim whose result was lost, so the twin walks models without these steps.
+"""
+
+from __future__ import annotations
+
+import atexit
+import math
+from collections.abc import Callable
+from functools import cache, partial
+from typing import Any
+
+import pytest
+
+from derived.sql_wire import tap
+from derived.test_sql_store import HEARTBEAT_S, LEASE_S, SqlStore, Thread, own_sqlite, rows_of
+from harness.twin import action
+from harness.walk import walk_every_edge
+from lychgate import ClaimLost, Sql
+from lychgate.clock import SystemClock
+
+
+@cache
+def backend_of(worker: str) -> Sql:
+    database, clock = own_sqlite(), SystemClock()
+    backend = Sql(
+        database.url, 1, heartbeat_interval=HEARTBEAT_S, stale_threshold=LEASE_S, clock=clock
+    )
+    tap(backend, lambda point: database.hook(point))
+    atexit.register(backend._pool.close)
+    return backend
+
+
+class SqlMethods(SqlStore):
+    def set_up(self) -> None:
+        super().set_up()
+        self.tasks: dict[Thread, str] = {}  # A thread keeps its id here until a call has ended it.
+        for worker in self.model.constant("Workers"):
+            backend_of(worker)._callers.clear()
+            caller = backend_of(worker)._caller()
+            # The specification decides when a worker sends a heartbeat.
+            caller.id, caller.is_worker, caller.heartbeat_due = worker, True, math.inf
+
+    @action
+    def put(self, task: int) -> None:
+        add = partial(backend_of("producer").add_task, "put", None, self.id_of(task))
+        assert self.call(add) == self.id_of(task), "add_task has returned another id"
+
+    @action
+    def claim(self, slot: Thread, answer: str) -> None:
+        self.take_tasks(slot, self.call(backend_of(slot[0]).pending_tasks, answer), answer)
+
+    @action
+    def finish(self, slot: Thread, outcome: str, answer: str) -> None:
+        was_held = self.call(self.ending(slot, outcome), answer)
+        assert answer != "answered" or was_held == self.held(slot), "the fence is wrong"
+
+    @action
+    def finish_and_claim(self, slot: Thread, outcome: str, answer: str) -> None:
+        assert self.ending(slot, outcome)() == self.held(slot), "the fence is wrong"
+        claim = backend_of(slot[0]).pending_tasks
+        self.take_tasks(slot, self.call(claim, answer) if answer == "lost" else claim(), answer)
+
+    @action
+    def heartbeat(self, worker: str) -> None:
+        backend_of(worker)._caller().heartbeat_due = -math.inf
+        again_at = self.call(partial(backend_of(worker).tick, 0.0))
+        assert again_at == pytest.approx(HEARTBEAT_S), f"the next tick is due at {again_at}"
+
+    def take_tasks(self, slot: Thread, tasks: Any, answer: str) -> None:
+        if answer == "answered":
+            task = self.state["held"][slot]["id"]
+            expected = (
+                [(self.id_of(task), rows_of(self.state)[task]["value"], None)] if task else []
+            )
+            assert tasks == expected, f"pending_tasks has returned {tasks}"
+            self.tasks[slot] = self.id_of(task)
+
+    def ending(self, slot: Thread, outcome: str) -> Callable[[], bool]:
+        """Return a call that ends the thread's task, and says whether its claim was still valid."""
+        backend = backend_of(slot[0])
+
+        def end() -> bool:
+            if slot not in self.tasks:  # The task has ended, and only the next claim has failed.
+                return False
+            task_id, was_held = self.tasks[slot], True
+            try:
+                if outcome == "Done":
+                    backend.remove_task(task_id)
+                elif outcome == "Retry":
+                    backend.add_task("Retry", None, task_id)
+                else:
+                    backend.add_dead_task(task_id, "DeadLetter", ValueError("text"), "class", 3)
+            except ClaimLost:
+                was_held = False
+            del self.tasks[slot]
+            return was_held
+
+        return end
+
+
+@pytest.mark.parametrize("model", ["SqlTakenOver", "SqlDead"])
+def test_every_edge(model: str) -> None:
+    walk_every_edge(SqlMethods, model)
