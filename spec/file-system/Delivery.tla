@@ -232,6 +232,9 @@ Program(step) ==
     \* Old generations are deleted last.
     [] step = "retire.UnlinkSegment" -> [ok |-> "idle", old |-> "retire.UnlinkSegment",
                                          fail |-> "idle"]
+    \* A copy that fails before the rename is deleted, because it may have filled the device.
+    [] step = "discard.UnlinkSegment" -> [ok |-> "poisoned", old |-> "discard.UnlinkSegment",
+                                          fail |-> "poisoned"]
     \* A change creates a segment if the last one is full, and then appends its event.  If that is
     \* the first event of the segment, the change also replaces the manifest.
     [] step = "grow.CreateSegment"   -> [ok |-> "grow.FsyncQueueDir"]
@@ -250,7 +253,13 @@ Outcome(out) == IF out = "ok" THEN UNCHANGED left ELSE Spend("fails")
 \* After a failure, the queue rejects all calls until it has recovered (L11).  A close that fails
 \* leaves the same state as a kill.
 GivesUp == Goto("down") /\ me' = NoMemory
-Poisons == IF me.why = "end" THEN GivesUp ELSE Goto("poisoned") /\ UNCHANGED me
+Inactive(f, g) == {p \in Present(f) : p[1] # g}
+HasUnselectedCopy ==
+  /\ pc \in {"copy.CreateSegment", "CopyItems", "copy.FsyncSegment", "names.FsyncQueueDir",
+             "man.CreateMeta", "man.WriteMeta", "man.FsyncMeta"}
+  /\ me.why \in {"open", "compact"} /\ Inactive(fs, me.gen) # {}
+AfterFailure == IF HasUnselectedCopy THEN "discard.UnlinkSegment" ELSE "poisoned"
+Poisons == IF me.why = "end" THEN GivesUp ELSE Goto(AfterFailure) /\ UNCHANGED me
 
 \* A snapshot has the items in their order.  Part(st, n) is what goes into its n-th segment.
 RECURSIVE Ordered(_, _)
@@ -261,7 +270,6 @@ Snapshot(st) == Ordered(st, SeqMax)
 SegsFor(st) == (Len(Snapshot(st)) + Room - 1) \div Room
 Part(st, n) == SubSeq(Snapshot(st), (n - 1) * Room + 1, Min(n * Room, Len(Snapshot(st))))
 
-Inactive(f, g) == {p \in Present(f) : p[1] # g}
 FirstOf(ps) == CHOOSE p \in ps : \A q \in ps : p[1] < q[1] \/ (p[1] = q[1] /\ p[2] <= q[2])
 OkOrEmpty == IF SegsFor(me.st) = 0 THEN "empty" ELSE "ok"
 OkOrOld(f, g) == IF Inactive(f, g) = {} THEN "ok" ELSE "old"
@@ -364,13 +372,15 @@ CallerCompacts(out) == CallerBegins("compactions", out)
 Compacting == [NewNumber(me) EXCEPT !.why = "compact"]
 
 UnlinkSegment(out) ==
-  /\ \/ pc \in {"clean", "retire.UnlinkSegment"} /\ UNCHANGED me /\ Outcome(out)
+  /\ \/ /\ pc \in {"clean", "retire.UnlinkSegment", "discard.UnlinkSegment"}
+        /\ UNCHANGED me /\ Outcome(out)
      \/ CallerCompacts(out) /\ me' = IF out = "ok" THEN Compacting ELSE me
   /\ Inactive(fs, me.gen) # {}
   /\ LET p == FirstOf(Inactive(fs, me.gen))
          f == FsUnlink(fs, SegName(p[1], p[2]))
      IN  /\ fs' = IF out = "ok" THEN f ELSE fs
-         /\ IF pc = "retire.UnlinkSegment" THEN Ends(IF out = "ok" THEN OkOrOld(f, me.gen) ELSE out)
+         /\ IF pc \in {"retire.UnlinkSegment", "discard.UnlinkSegment"}
+            THEN Ends(IF out = "ok" THEN OkOrOld(f, me.gen) ELSE out)
             ELSE From("clean", IF out = "ok" THEN "more" ELSE out)
   /\ UNCHANGED <<flag, History>>
 
@@ -720,8 +730,8 @@ FailuresPoison ==
   [][IF Spent("fails")
      THEN /\ fs'.dir = fs.dir
           /\ pc' = IF me.why = "end" \/ Spent("closes") THEN "down"
-                   ELSE IF pc = "retire.UnlinkSegment" THEN "idle" ELSE "poisoned"
-     ELSE pc' # "poisoned"]_vars
+                   ELSE IF pc = "retire.UnlinkSegment" THEN "idle" ELSE AfterFailure
+     ELSE pc' \in {"poisoned", "discard.UnlinkSegment"} => pc = "discard.UnlinkSegment"]_vars
 
 \* SELF-CHECK.  The flag is clean exactly from the end of a close until the next open or power cut.
 FlagTellsTheEnd ==

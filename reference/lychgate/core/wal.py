@@ -103,7 +103,7 @@ class Wal:
             if self.needs_rewrite:
                 self._rewrite()
             self.needs_rewrite = True
-            self._write(orphan.tasks.values())  # Merge
+            self._write_or_undo(orphan.tasks.values())  # Merge
             self._fs.fsync(self._files[-1].fd)  # FsyncMerge
             self.waiting |= orphan.tasks
         except BaseException:
@@ -159,6 +159,17 @@ class Wal:
             write_all(self._fs, self._files[-1].fd, data)
             size += len(data)
         return size
+
+    def _write_or_undo(self, lines: Collection[bytes]) -> None:
+        """Write lines, and cut them off if that fails. The recovery needs the space."""
+        log = self._files[-1].fd
+        size = self._fs.status(log).size
+        try:
+            self._write(lines)
+        except OSError:
+            with suppress(OSError):
+                self._fs.truncate(log, size)
+            raise
 
     def _create(self) -> LogFile:
         """Create and lock a file with a new name, which becomes our newest file."""

@@ -8,10 +8,19 @@ from __future__ import annotations
 from contextlib import suppress
 
 from lychgate.core.fs import OpenMode, write_all
-from lychgate.delivery.format import ItemBody, Kind, Manifest, Place, encode, item_body
+from lychgate.delivery.format import (
+    ItemBody,
+    Kind,
+    Manifest,
+    Place,
+    encode,
+    encode_manifest,
+    item_body,
+)
 from lychgate.delivery.limits import EMPTY, Capacity, put
-from lychgate.delivery.segments import BATCH_BYTES, Log, Segment, close_segments
+from lychgate.delivery.segments import BATCH_BYTES, MANIFEST, Log, Segment, close_segments
 from lychgate.delivery.state import ItemIndex, LiveItem
+from lychgate.disk.failures import Reporting
 from lychgate.stats import Stats
 
 Moves = list[tuple[int, Place, int]]
@@ -20,28 +29,47 @@ Moves = list[tuple[int, Place, int]]
 
 def publish(log: Log, index: ItemIndex, limits: Capacity) -> None:
     """Copy every item into a new generation, and select it. The old one is then inactive."""
-    fs, generation = log.fs, log.next_generation
-    # Unless older segments are durably gone, a crash could leave three generations (L12).
-    delete_inactive(log)
-    fs.fsync_dir(log.directory)  # FsyncQueueDir
+    generation, items = log.next_generation, list(index.items.values())
     segments: list[Segment] = []
-    moves: Moves = []
+    action = f"copying the items, which needs {sum(it.size for it in items):,} free bytes,"
     try:
-        for number, items in enumerate(split(limits, list(index.items.values())), start=1):
-            fd = fs.open(log.segment_path(number, generation), OpenMode.CREATE_NEW)  # CreateSegment
-            segments.append(Segment(number, fd))
-            _copy(log, items, generation, segments[-1], moves)  # CopyItems
-            fs.fsync(fd)  # FsyncSegment
-        if segments:  # A crash could otherwise keep the rename below, and lose these names.
-            fs.fsync_dir(log.directory)  # FsyncQueueDir
-        boundary = (segments[-1].number, segments[-1].size) if segments else (0, 0)
-        log.select(Manifest(generation, *boundary, index.high))
+        with Reporting(action, log.directory, definite=False):
+            # Unless older segments are durably gone, a crash could leave three generations (L12).
+            delete_inactive(log)
+            log.fs.fsync_dir(log.directory)  # FsyncQueueDir
+            try:
+                moves = _write_segments(log, split(limits, items), generation, segments)
+                boundary = (segments[-1].number, segments[-1].size) if segments else (0, 0)
+                manifest = Manifest(generation, *boundary, index.high)
+                log.write_temporary(MANIFEST, encode_manifest(manifest))
+            except OSError:
+                # Nothing selects this copy, and it may have taken the rest of the device.
+                log.inactive = [(generation, segment.number) for segment in segments]
+                with suppress(OSError):
+                    delete_inactive(log)
+                raise
+            log.rename_temporary(MANIFEST)
         segments, log.segments = log.segments, segments
         log.inactive = [(log.generation, segment.number) for segment in segments]
         log.generation, log.boundary = generation, boundary
         index.moved(moves)
     finally:
-        close_segments(fs, segments)  # These are the old ones, or the new ones after a failure.
+        close_segments(log.fs, segments)  # These are the old ones, or the new ones after a failure.
+
+
+def _write_segments(
+    log: Log, groups: list[list[LiveItem]], generation: int, segments: list[Segment]
+) -> Moves:
+    """Make a durable segment of each group of items, and add it to `segments` when it exists."""
+    moves: Moves = []
+    for number, items in enumerate(groups, start=1):
+        fd = log.fs.open(log.segment_path(number, generation), OpenMode.CREATE_NEW)  # CreateSegment
+        segments.append(Segment(number, fd))
+        _copy(log, items, generation, segments[-1], moves)  # CopyItems
+        log.fs.fsync(fd)  # FsyncSegment
+    if segments:  # A crash could otherwise keep the rename of the manifest, and lose these names.
+        log.fs.fsync_dir(log.directory)  # FsyncQueueDir
+    return moves
 
 
 def _copy(log: Log, items: list[LiveItem], generation: int, segment: Segment, moves: Moves) -> None:

@@ -128,6 +128,10 @@ class Log:
 
     def replace(self, name: str, data: bytes) -> None:
         """Replace a small file atomically and durably."""
+        self.write_temporary(name, data)
+        self.rename_temporary(name)
+
+    def write_temporary(self, name: str, data: bytes) -> None:
         temporary = self.path(name + TEMPORARY)
         try:
             fd = self.fs.open(temporary, OpenMode.CREATE_NEW)  # CreateMeta
@@ -137,7 +141,9 @@ class Log:
         with closing(self.fs, fd):
             write_all(self.fs, fd, data)  # WriteMeta
             self.fs.fsync(fd)  # FsyncMeta
-        self.fs.rename(temporary, self.path(name))  # RenameMeta
+
+    def rename_temporary(self, name: str) -> None:
+        self.fs.rename(self.path(name + TEMPORARY), self.path(name))  # RenameMeta
         self.fs.fsync_dir(self.directory)  # FsyncQueueDir
 
     def close(self) -> None:

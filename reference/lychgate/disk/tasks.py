@@ -181,15 +181,16 @@ class Tasks:
                 self._stats.count("wal_lines_skipped", orphan.skipped)
 
     def _adopt(self, path: str) -> Replay | None:
-        with Reporting("adopting a log", self._directory):
-            try:
-                return self._wal.adopt(path) if self._may_adopt(path) else None
-            except OSError as error:
-                if self._read(path) is not None:
-                    raise  # The orphan is readable, so the error would hit the next one as well.
+        try:
+            return self._wal.adopt(path) if self._may_adopt(path) else None
+        except OSError as error:
+            if (orphan := self._read(path)) is None:  # This must not stop the other logs (W14).
                 message = f"the log {path!r} cannot be read ({error.strerror}); check that file"
                 self._stats.report("wal_files_unreadable", message)
-                return None  # It must not stop the others (W14).
+                return None
+            size = sum(map(len, orphan.tasks.values()))
+            with Reporting(f"adopting a log, which needs {size:,} free bytes,", self._directory):
+                raise
 
     def _may_adopt(self, path: str) -> bool:
         """Return False if a log is gone, or is foreign: adoption would delete it (F3)."""
