@@ -55,7 +55,7 @@ def test_a_heartbeat_waits_for_no_other_writer(server_url: str) -> None:
         store.put([NewTask("a", 1), NewTask("b", 2)])
         for worker in ("worker", "other"):
             assert store.claim(Slot(worker, 0))
-            backend._pool.transact("test", lambda db: backend._sql.beat(db, worker))
+            backend._pool.transact("test", lambda db: backend._sql.beat(db, worker, 90.0))
         backend._pool.transact("test", lambda db: pass_time(db, 3600.0))
         with closing(driver_of(server_url, str).connect()) as frozen:
             frozen.begin(True)

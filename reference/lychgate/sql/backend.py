@@ -28,7 +28,7 @@ from lychgate.sql.errors import SchemaError, SqlError
 from lychgate.sql.options import SqlOptions, driver_of
 from lychgate.sql.pool import Intercept, Pool
 from lychgate.sql.rows import (
-    Payload,
+    NewRow,
     TaskRow,
     dead_row,
     dead_task,
@@ -142,14 +142,16 @@ class Sql:
         new = NewTask(self._ids.next() if task_id is None else task_id, task, publish_at)
         if task_id is None and not is_claimed:
             return str(self._store.put([new])[0])
-        row = new_row(self.codec, new, self._clock.now())
+        row = new_row(self.codec, new)
+
+        def timed(db: Connection) -> NewRow:
+            return self._sql.with_due_times(db, [row], self._clock.now)[0]
 
         def retry(db: Connection, fence: Fence) -> bool:
-            payload = Payload(row.codec, row.data)
-            return self._sql.retry(db, fence, payload, row.publish_at, row.clock)
+            return self._sql.retry(db, fence, timed(db))
 
         def add(db: Connection) -> bool:
-            if not self._sql.replace_unclaimed(db, row):
+            if not self._sql.replace_unclaimed(db, timed(db)):
                 return False
             if is_claimed:
                 self._sql.claim_new(db, caller.id, row.id)
@@ -231,7 +233,10 @@ class Sql:
             self._stats.count("dead_sweeps_failed")  # The record is stored all the same.
 
     def list_dead_tasks(self, limit: int | None = None, offset: int = 0) -> list[DeadTask]:
-        """Return a page of the dead tasks, oldest first."""
+        """Return a page of the dead tasks, oldest first.
+
+        A server sends 200 rows at a time, so a longer page may show only a part of a removal.
+        """
         wanted = None if limit is None else whole("limit", limit)
         skipped = whole("offset", offset)
         rows = self._pool.read("list_dead_tasks", lambda db: self._sql.dead(db, wanted, skipped))

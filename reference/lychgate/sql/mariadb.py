@@ -60,7 +60,8 @@ else:
 
 
 def _text(value: Any) -> str:
-    return value.decode("ascii") if isinstance(value, bytes) else str(value)
+    """Decode a binary column. We store only ASCII, but another program may not (D39)."""
+    return value.decode("utf-8", "surrogateescape") if isinstance(value, bytes) else str(value)
 
 
 class _Client(_Inner):

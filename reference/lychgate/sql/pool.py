@@ -5,6 +5,7 @@
 
 A connection serves one transaction at a time, so threads never share one (Q8). Each `Lane` has its
 own connections. When all of them are in use, its callers wait in the order of their arrival.
+If the server gives us no further connection, the lanes share those that we have.
 
 An error before COMMIT is definite, so we may repeat the transaction. We do that after a conflict
 such as a deadlock, and when only a new connection can help, as after a restart or a failover of the
@@ -66,7 +67,7 @@ class _Unfinished(Exception):
 
 
 class Lane(enum.Enum):
-    """Names the purpose of a connection. No lane can use up the connections of another."""
+    """Names the purpose of a connection. No lane can use up the places of another."""
 
     MAIN = enum.auto()
     KEYS = enum.auto()  # A put with a key may wait for a transaction of the application.
@@ -82,6 +83,13 @@ class _Connections:
     in_use: int = 0
     idle: list[Connection] = field(default_factory=list)
     waiters: list[object] = field(default_factory=list)
+
+
+@dataclass(slots=True, eq=False)
+class _Borrower:
+    """Stands for a caller that could not connect, and waits for the connection of another one."""
+
+    connection: Connection | None = None
 
 
 class Pool:
@@ -110,6 +118,7 @@ class Pool:
     def _start(self) -> None:
         self._free = self._threads.condition()  # This lock guards the following fields.
         self._lanes = {it: _Connections(1 if it is Lane.WRITER else self._size) for it in Lane}
+        self._borrowers: list[_Borrower] = []
         self._resting = False
         self._born = self._pid()
 
@@ -188,7 +197,7 @@ class Pool:
                 self._drop_idle()
                 _end(connection)
                 connection, is_reused = None, False
-            connection = connection or self.driver.connect()
+            connection = connection or self._connect_or_borrow(lane)
             if single:
                 may_commit = write
                 result = work(connection)
@@ -214,6 +223,37 @@ class Pool:
             raise translated(self.driver, error, step, not may_commit) from error
         finally:
             self._give(lane, connection, is_sound)
+
+    def _connect_or_borrow(self, lane: _Connections) -> Connection:
+        """Return a new connection. If the server is full, return one of ours when it is free."""
+        try:
+            return self.driver.connect()
+        except Exception:
+            # A put with a key could keep the last connection for as long as it waits.
+            may_borrow = not self._is_embedded and lane is not self._lanes[Lane.KEYS]
+            if may_borrow and (connection := self._borrow()):
+                return connection
+            raise
+
+    def _borrow(self) -> Connection | None:
+        me, lanes = _Borrower(), self._lanes.values()
+
+        def is_over() -> bool:
+            has_lender = sum(lane.in_use for lane in lanes) > len(self._borrowers)
+            return me.connection is not None or self._closed or not has_lender
+
+        with self._free:
+            for lane in lanes:
+                if lane.idle:
+                    return lane.idle.pop()
+            self._borrowers.append(me)
+            try:
+                self._free.notify_all()  # The other borrowers may have been waiting for us.
+                self._free.wait_for(is_over, self.driver.deadline)
+            finally:
+                if me.connection is None:
+                    self._borrowers.remove(me)
+        return me.connection
 
     def _rolled_back(self, connection: Connection) -> bool:
         try:
@@ -254,7 +294,9 @@ class Pool:
             _end(connection)
         with self._free:
             lane.in_use -= 1
-            if connection is not None and is_sound:
+            if connection is not None and is_sound and self._borrowers:
+                self._borrowers.pop(0).connection = connection
+            elif connection is not None and is_sound:
                 lane.idle.append(connection)
             self._free.notify_all()
         if self._closed:

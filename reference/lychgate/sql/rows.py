@@ -6,7 +6,9 @@ and lone surrogates, any client can show the text, and it sorts in the same orde
 
 from __future__ import annotations
 
+import hashlib
 import json
+from contextlib import suppress
 from typing import NamedTuple
 
 from lychgate.errors import Refused
@@ -42,14 +44,35 @@ class Payload(NamedTuple):
 
 
 class NewRow(NamedTuple):
-    """Holds a task that is to be added. `clock` is the time by the clock that made `publish_at`."""
+    """Holds a task that is to be added. `due_at` is `publish_at` by the database's clock."""
 
     id: str
     key: str | None
     codec: str
     data: bytes
     publish_at: float | None
-    clock: float
+    due_at: float | None = None
+
+
+class Clocks(NamedTuple):
+    """Holds a time of the database, and the caller's times before and after it has asked for it."""
+
+    before: float
+    database: float
+    after: float
+
+    def due_at(self, publish_at: float | None) -> float | None:
+        """Return a due time of the caller's clock by the database's, which alone decides (U11).
+
+        The clocks differ only by what the wait for the response cannot explain. We ignore up to a
+        second of that, unless it would delay a task that is already due by the caller's clock.
+        """
+        if publish_at is None:
+            return None
+        lead = self.database - min(max(self.database, self.before), self.after)
+        if abs(lead) > 1 or self.database <= publish_at <= self.before:
+            return publish_at + lead
+        return publish_at
 
 
 class TaskRow(NamedTuple):
@@ -99,6 +122,27 @@ def stored_id(task_id: str) -> str:
     return stored(task_id)
 
 
+class StandInId(str):
+    """Names a task whose row has an id that we would not write, such as an empty one (D39)."""
+
+    key: str  # This is the id as the row has it.
+
+
+def id_of_row(key: str) -> str:
+    """Return the id of a row as callers see it. It is valid, whoever has written the row."""
+    with suppress(Refused):
+        if stored_id(task_id := shown(key)) == key:
+            return task_id
+    stand_in = StandInId(f"invalid-{hashlib.sha256(ascii(key).encode()).hexdigest()[:32]}")
+    stand_in.key = key
+    return stand_in
+
+
+def as_bytes(data: object) -> bytes:
+    """Return the content of a binary column, into which SQLite lets other programs write text."""
+    return bytes(data) if isinstance(data, bytes | memoryview) else str(data).encode()
+
+
 def encoded(codec: Codec, value: object) -> Payload:
     """Return the codec's name and the bytes of a task or a context. Raises Refused."""
     name, data = encode_value(codec, value)
@@ -107,11 +151,11 @@ def encoded(codec: Codec, value: object) -> Payload:
     return Payload(name, data)
 
 
-def new_row(codec: Codec, task: NewTask, clock: float) -> NewRow:
+def new_row(codec: Codec, task: NewTask) -> NewRow:
     """Return the row of a new task. Raises Refused."""
     key = None if task.key is None else stored(task.key)
     payload = encoded(codec, task.value)
-    return NewRow(stored_id(task.task_id), key, *payload, checked_time(task.publish_at), clock)
+    return NewRow(stored_id(task.task_id), key, *payload, checked_time(task.publish_at))
 
 
 def dead_row(
@@ -167,7 +211,7 @@ def dead_task(codec: Codec, row: Row) -> DeadTask:
         task_id=shown(key),
         task_class=shown(kind),
         attempts=attempts,
-        context=decode_value(codec, name, bytes(data)),
+        context=decode_value(codec, name, as_bytes(data)),
         error_class=public_name(shown(failure)),
         error_message=shown(message),
         failed_at=failed_at,

@@ -1,6 +1,6 @@
 """Creates the tables of the SQL backend, and checks their version (Q2, Q3).
 
-    lychgate_workers     has the time of each worker's last heartbeat.
+    lychgate_workers     has the time of each worker's last heartbeat, and its lease in seconds.
     lychgate_tasks       has the tasks. `owner_id` is NULL while no worker has claimed a task.
     lychgate_dead_tasks  has the dead tasks.
     lychgate_schema      has one row, with the version.
@@ -28,7 +28,8 @@ CREATE TABLE lychgate_schema (
 );
 CREATE TABLE lychgate_workers (
   id {text} PRIMARY KEY,
-  heartbeat_at double precision NOT NULL
+  heartbeat_at double precision NOT NULL,
+  lease double precision NOT NULL
 );
 CREATE TABLE lychgate_tasks (
   id {text} PRIMARY KEY,
@@ -68,7 +69,8 @@ CREATE INDEX lychgate_dead_tasks_failed ON lychgate_dead_tasks (failed_at)
 _MARIADB_TABLES = """
 CREATE TABLE IF NOT EXISTS lychgate_workers (
   id varbinary(255) PRIMARY KEY,
-  heartbeat_at double NOT NULL
+  heartbeat_at double NOT NULL,
+  lease double NOT NULL
 ) ENGINE = InnoDB;
 CREATE TABLE IF NOT EXISTS lychgate_tasks (
   id varbinary(1530) PRIMARY KEY,

@@ -56,8 +56,8 @@ class SqliteConnection:
         return False
 
     def begin(self, write: bool) -> None:
-        self._now = self._read_clock()
         self.inner.execute("BEGIN IMMEDIATE" if write else "BEGIN")
+        self._now = self._read_clock()  # The wait for the lock may have been long.
         if write:
             self.check()
 

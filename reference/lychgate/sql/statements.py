@@ -11,14 +11,20 @@ Specification: spec/sql/Sql.tla.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
 from lychgate.sql.driver import Connection, Row, Values, Words
-from lychgate.sql.rows import DeadRow, NewRow, Payload, TaskRow
+from lychgate.sql.rows import Clocks, DeadRow, NewRow, Payload, TaskRow
 
 MANY = 200
-"""One IN list has at most this many values."""
+"""One IN list has at most this many values, and one request adds or reads at most this many rows.
+
+Each request has its own deadline, so work of any size succeeds while the server makes progress.
+"""
+
+REQUEST_BYTES = 1024 * 1024
+"""A request takes no further task once it has this many bytes."""
 
 EXPIRED_MAX = 10_000
 """One transaction deletes at most this many expired dead tasks, so a heartbeat stays short."""
@@ -44,13 +50,7 @@ _CLAIMED = "owner_id = :owner, slot = :slot, claimed_at = {now}, token = token +
 _DUE_TASKS = "lychgate_tasks{by_due} WHERE owner_id IS NULL AND due_at <= {now}"
 _SLOT = "lychgate_tasks{by_slot} WHERE owner_id = :owner AND slot = :slot"
 
-# Only the database's clock decides what is due (U11), but a caller has computed `:publish` with its
-# own `:clock`. A difference of more than a second between the two clocks is taken out. So is a
-# smaller one, if it would delay a task that is already due by the caller's clock.
-_DUE_AT = """COALESCE(CAST(:publish_at AS {real}) + CASE
-  WHEN ABS({now} - CAST(:clock AS {real})) > 1
-    OR CAST(:publish_at AS {real}) BETWEEN {now} AND CAST(:clock AS {real})
-  THEN {now} - CAST(:clock AS {real}) ELSE 0 END, {now})"""
+_DUE_AT = "COALESCE(CAST(:due_at AS {real}), {now})"
 
 _INSERT = f"""
 INSERT INTO lychgate_tasks (id, task_key, codec, serialized_task, publish_at, due_at)
@@ -86,6 +86,20 @@ class Statements:
 
     # The following methods add tasks.
 
+    @property
+    def time(self) -> str:
+        """Return the statement that reads the database's clock."""
+        return self._say("SELECT {now} AS database_time")
+
+    def with_due_times(
+        self, db: Connection, rows: Sequence[NewRow], now: Callable[[], float]
+    ) -> Sequence[NewRow]:
+        """Return the rows with their `due_at`. `now` is the clock that has made `publish_at`."""
+        if all(row.publish_at is None for row in rows):
+            return rows
+        clocks = Clocks(now(), float(db.rows(self.time)[0][0]), now())
+        return [row._replace(due_at=clocks.due_at(row.publish_at)) for row in rows]
+
     def insertion(self, row: NewRow) -> list[str]:
         """Return the statements that add a task. For a key, the last one gives the waiting id.
 
@@ -102,7 +116,8 @@ class Statements:
     def put(self, db: Connection, rows: Sequence[NewRow]) -> list[str]:
         """Add tasks. For each, return its id, or that of the waiting task that has its key."""
         if all(row.key is None for row in rows):
-            db.change_each(self._say(_INSERT + "{unless_id}"), [row._asdict() for row in rows])
+            for request in _requests(rows):
+                db.change_each(self._say(_INSERT + "{unless_id}"), request)
             return [row.id for row in rows]
         ids = []
         for row in rows:
@@ -156,11 +171,10 @@ class Statements:
     def give_back(self, db: Connection, fence: Fence, payload: Payload) -> bool:
         return self._replace(db, fence, payload, f"{_UNCLAIMED}, interruptions = 0")
 
-    def retry(
-        self, db: Connection, fence: Fence, payload: Payload, publish_at: float | None, clock: float
-    ) -> bool:
+    def retry(self, db: Connection, fence: Fence, row: NewRow) -> bool:
         changes = f"{_UNCLAIMED}, interruptions = 0, publish_at = :publish_at, due_at = {_DUE_AT}"
-        return self._replace(db, fence, payload, changes, publish_at=publish_at, clock=clock)
+        times = {"publish_at": row.publish_at, "due_at": row.due_at}
+        return self._replace(db, fence, Payload(row.codec, row.data), changes, **times)
 
     def retry_after(self, db: Connection, fence: Fence, payload: Payload, delay: float) -> bool:
         changes = f"{_UNCLAIMED}, interruptions = 0, due_at = {{now}} + :delay"
@@ -200,9 +214,9 @@ class Statements:
 
     # The following methods keep track of the workers.
 
-    def beat(self, db: Connection, owner: str) -> None:
-        beat = "INSERT INTO lychgate_workers VALUES (:owner, {now}){or_update} heartbeat_at = {now}"
-        db.change(self._say(beat), {"owner": owner})
+    def beat(self, db: Connection, owner: str, lease: float) -> None:
+        row = "lychgate_workers VALUES (:owner, {now}, :lease){or_update} heartbeat_at = {now}"
+        db.change(self._say(f"INSERT INTO {row}"), {"owner": owner, "lease": lease})
 
     def has_overdue(self, db: Connection, stale: float) -> bool:
         return bool(db.rows(self._say(f"{_OVERDUE} LIMIT 1"), {"stale": stale}))
@@ -251,12 +265,19 @@ class Statements:
                                       WHERE owner_id IS NOT NULL LIMIT :limit) AS claimed)"""
         return min(int(db.rows(self._say(count), {"limit": limit})[0][0]), limit)
 
-    def depth(self, db: Connection) -> Row:
+    def depth(self, db: Connection, lease: float) -> Row:
+        """Count the tasks. One whose claim is overdue has waited since its worker fell silent.
+
+        `lease` is for a worker that has never sent a heartbeat, and so has not told its own.
+        """
         count = """
         SELECT count(*), count(CASE WHEN owner_id IS NOT NULL OR due_at <= {now} THEN 1 END),
-               {now} - min(CASE WHEN owner_id IS NULL AND due_at <= {now} THEN due_at END)
-        FROM lychgate_tasks"""
-        return db.rows(self._say(count))[0]
+          {now} - min(CASE WHEN owner_id IS NULL AND due_at <= {now} THEN due_at
+                           WHEN owner_id IS NOT NULL AND seen < {now} - lease THEN seen END)
+        FROM (SELECT owner_id, due_at, COALESCE(lease, :lease) AS lease,
+                CASE WHEN heartbeat_at > claimed_at THEN heartbeat_at ELSE claimed_at END AS seen
+              FROM lychgate_tasks LEFT JOIN lychgate_workers AS w ON w.id = owner_id) AS tasks"""
+        return db.rows(self._say(count), {"lease": lease})[0]
 
     # The following methods are about dead tasks.
 
@@ -275,10 +296,18 @@ class Statements:
 
     def dead(self, db: Connection, limit: int | None, offset: int) -> list[Row]:
         """Return a page of the dead tasks, oldest first."""
-        page = f"SELECT {DEAD_COLUMNS} FROM lychgate_dead_tasks ORDER BY id LIMIT :n OFFSET :skip"
         most = 2**62
-        values = {"n": most if limit is None else min(limit, most), "skip": min(offset, most)}
-        return db.rows(page, values)
+        page = f"SELECT id, {DEAD_COLUMNS} FROM lychgate_dead_tasks WHERE id > :last ORDER BY id"
+        found: list[Row] = []
+        last, skip, left = -most, min(offset, most), most if limit is None else limit
+        while left > 0:
+            values = {"last": last, "n": min(left, MANY), "skip": skip}
+            rows = db.rows(f"{page} LIMIT :n OFFSET :skip", values)
+            found += [row[1:] for row in rows]
+            if len(rows) < MANY:
+                break
+            last, skip, left = rows[-1][0], 0, left - MANY
+        return found
 
     def newest_dead(self, db: Connection, task_id: str) -> list[Row]:
         records = f"SELECT {DEAD_COLUMNS} FROM lychgate_dead_tasks WHERE task_id = :id"
@@ -306,6 +335,19 @@ class Statements:
             db.change(f"DELETE FROM lychgate_dead_tasks WHERE id IN ({names})", listed)
         ((age,),) = db.rows(self._say("SELECT {now} - MIN(failed_at) FROM lychgate_dead_tasks"))
         return len(rows), None if age is None else float(age)
+
+
+def _requests(rows: Sequence[NewRow]) -> Iterator[list[Values]]:
+    """Split new tasks into requests of a limited size."""
+    request: list[Values] = []
+    size = 0
+    for row in rows:
+        if len(request) == MANY or size >= REQUEST_BYTES:
+            yield request
+            request, size = [], 0
+        request.append(row._asdict())
+        size += len(row.data)
+    yield request
 
 
 def _lists(items: Sequence[object]) -> Iterator[tuple[str, Values]]:

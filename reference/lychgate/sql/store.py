@@ -24,10 +24,22 @@ from lychgate.queue.store import (
 )
 from lychgate.records import Codec, decode_value
 from lychgate.retention import Sweeps
-from lychgate.sql.driver import Connection, Values
+from lychgate.sql.driver import NONE, Connection
 from lychgate.sql.options import SqlOptions
 from lychgate.sql.pool import Lane, Pool
-from lychgate.sql.rows import TaskRow, dead_row, encoded, new_row, shown, stored_id
+from lychgate.sql.rows import (
+    Clocks,
+    NewRow,
+    StandInId,
+    TaskRow,
+    as_bytes,
+    dead_row,
+    encoded,
+    id_of_row,
+    new_row,
+    shown,
+    stored_id,
+)
 from lychgate.sql.statements import EXPIRED_MAX, Fence, Statements
 from lychgate.stats import Stats
 
@@ -58,41 +70,54 @@ class SqlStore:
         self._retention = None if period is None else Sweeps(period)
 
     def put(self, tasks: Sequence[NewTask]) -> list[Receipt]:
-        rows = [new_row(self._codec, task, self._clock.now()) for task in tasks]
+        rows = [new_row(self._codec, task) for task in tasks]
         has_key = any(row.key is not None for row in rows)
         ids = self._pool.transact(
             "put",
-            lambda db: self._sql.put(db, rows),
+            lambda db: self._sql.put(db, self._sql.with_due_times(db, rows, self._clock.now)),
             lane=Lane.KEYS if has_key else Lane.MAIN,
             single=len(rows) == 1 and len(self._sql.insertion(rows[0])) == 1,
         )
         return [Receipt(shown(it), it == row.id) for it, row in zip(ids, rows, strict=True)]
 
     def put_within(self, transaction: Any, task: NewTask) -> Receipt:
-        statements, values = self._insertion(transaction, task)
+        row = self._row_within(transaction, task)
+        for_application = self._pool.driver.for_application
         cursor = transaction.cursor() if hasattr(transaction, "cursor") else transaction
         if inspect.iscoroutinefunction(cursor.execute):
             raise Refused("this connection belongs to asyncio; enqueue with lychgate.aio.Queue")
+        if row.publish_at is not None:
+            before, ([time], values) = self._clock.now(), for_application([self._sql.time], NONE)
+            cursor.execute(time, values)
+            row = self._with_due_time(row, before, cursor.fetchall())
+        statements, values = for_application(self._sql.insertion(row), row._asdict())
         for statement in statements:
             cursor.execute(statement, values)
         return _receipt(task, [] if task.key is None else cursor.fetchall())
 
     async def put_within_async(self, transaction: Any, task: NewTask) -> Receipt:
-        statements, values = self._insertion(transaction, task)
+        row = self._row_within(transaction, task)
+        for_application = self._pool.driver.for_application
         is_connection = hasattr(transaction, "cursor")
         cursor = await _result(transaction.cursor()) if is_connection else transaction
+        if row.publish_at is not None:
+            before, ([time], values) = self._clock.now(), for_application([self._sql.time], NONE)
+            await _result(cursor.execute(time, values))
+            row = self._with_due_time(row, before, await _result(cursor.fetchall()))
+        statements, values = for_application(self._sql.insertion(row), row._asdict())
         for statement in statements:
             await _result(cursor.execute(statement, values))
         return _receipt(task, [] if task.key is None else await _result(cursor.fetchall()))
 
-    def _insertion(self, transaction: Any, task: NewTask) -> tuple[list[str], Values]:
-        """Return statements and values in the form that the application's driver takes."""
+    def _row_within(self, transaction: Any, task: NewTask) -> NewRow:
         self._pool.check_open()
-        driver = self._pool.driver
-        row = new_row(self._codec, task, self._clock.now())
-        if driver.commits_alone(getattr(transaction, "connection", transaction)):
+        if self._pool.driver.commits_alone(getattr(transaction, "connection", transaction)):
             raise Refused("this connection has no transaction open; begin one, and then enqueue")
-        return driver.for_application(self._sql.insertion(row), row._asdict())
+        return new_row(self._codec, task)
+
+    def _with_due_time(self, row: NewRow, before: float, rows: Sequence[Any]) -> NewRow:
+        clocks = Clocks(before, float(_only_value(rows)), self._clock.now())
+        return row._replace(due_at=clocks.due_at(row.publish_at))
 
     def claim(self, slot: Slot) -> Claim | None:
         def claim(db: Connection) -> list[TaskRow]:
@@ -137,21 +162,21 @@ class SqlStore:
             case GiveBack(value):
                 return partial(self._sql.give_back, fence=fence, payload=encoded(codec, value))
             case DeadLetter(value, error, task_class, attempts):
-                row = dead_row(codec, fence.id, value, error, task_class, attempts)
+                row = dead_row(codec, stored_id(claim.task_id), value, error, task_class, attempts)
                 return partial(self._sql.dead_letter, fence=fence, row=row)
 
     def _as_claim(self, slot: Slot, rows: list[TaskRow]) -> Claim | None:
         if not rows:
             return None
         [row] = rows
-        value = decode_value(self._codec, row.codec, row.data)
-        return Claim(slot, shown(row.id), row.token, value, row.interruptions > 0)
+        value = decode_value(self._codec, row.codec, as_bytes(row.data))
+        return Claim(slot, id_of_row(row.id), row.token, value, row.interruptions > 0)
 
     def heartbeat(self, worker_id: str) -> float:
         transact = partial(self._pool.transact, lane=Lane.HEARTBEAT)
         read = partial(self._pool.read, lane=Lane.HEARTBEAT)
         sql, stale, patience = self._sql, self.lease, self._options.report_time
-        transact("heartbeat", lambda db: sql.beat(db, worker_id), single=True)
+        transact("heartbeat", lambda db: sql.beat(db, worker_id, stale), single=True)
         if read("overdue", lambda db: sql.has_overdue(db, stale)):
             interrupted = transact("sweep", lambda db: sql.sweep(db, stale, patience))
             self._stats.count("tasks_orphaned", interrupted)
@@ -182,8 +207,7 @@ class SqlStore:
         self._pool.transact("leave", lambda db: self._sql.leave(db, worker_id, interruptions=1))
 
     def retry_dead(self, successors: Sequence[tuple[str, NewTask]]) -> None:
-        now = self._clock.now()
-        pairs = [(stored_id(dead), new_row(self._codec, task, now)) for dead, task in successors]
+        pairs = [(stored_id(dead), new_row(self._codec, task)) for dead, task in successors]
 
         def replace(db: Connection) -> None:
             # The second of two operators finds no dead task, and so adds no successor.
@@ -196,7 +220,7 @@ class SqlStore:
         return self._pool.read("backlog", lambda db: self._sql.backlog(db, limit))
 
     def depth(self) -> Depth:
-        waiting, due, oldest = self._pool.read("depth", self._sql.depth)
+        waiting, due, oldest = self._pool.read("depth", lambda db: self._sql.depth(db, self.lease))
         return Depth(int(waiting), int(due), None if oldest is None else max(0.0, float(oldest)))
 
     def close(self) -> None:
@@ -204,16 +228,23 @@ class SqlStore:
 
 
 def _fence(claim: Claim) -> Fence:
-    return Fence(stored_id(claim.task_id), claim.slot.worker_id, claim.token)
+    task_id = claim.task_id
+    key = task_id.key if isinstance(task_id, StandInId) else stored_id(task_id)
+    return Fence(key, claim.slot.worker_id, claim.token)
 
 
 def _receipt(task: NewTask, rows: Sequence[Any]) -> Receipt:
-    """Read the id of the waiting task, from a row of whichever type the application has chosen."""
+    """Read the id of the waiting task."""
     if not rows:
         return Receipt(task.task_id)
-    found = rows[0]["id"] if isinstance(rows[0], dict) else rows[0][0]
+    found = _only_value(rows)
     task_id = shown(found.decode() if isinstance(found, bytes) else found)
     return Receipt(task_id, task_id == task.task_id)
+
+
+def _only_value(rows: Sequence[Any]) -> Any:
+    """Return the first column of the first row, whichever type the application has chosen."""
+    return next(iter(rows[0].values())) if isinstance(rows[0], dict) else rows[0][0]
 
 
 async def _result(value: Any) -> Any:
