@@ -261,6 +261,15 @@ def test_wal_files_of_dead_workers_are_left_alone(tmp_path: Path) -> None:
         assert len(disk.pending_tasks()) == 2
 
 
+def test_another_user_cannot_retry(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The workers could not read that user's log, and the tasks would no longer be dead (U4)."""
+    add_dead(target := make("disk", tmp_path), "a")
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "geteuid", lambda: os.getuid() + 1)
+        assert main(["dead", "retry", target, "--all"]) == ExitCode.USAGE
+    assert dead_ids(target) == ["a"]
+
+
 SHOP = """
 import json
 from datetime import date

@@ -1,1 +1,1 @@
-"""These commands let an operator check a directory, look into files and handle dead tasks."""
+"""These commands let an operator look into a store and handle its dead tasks."""

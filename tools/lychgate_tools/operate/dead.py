@@ -34,7 +34,16 @@ from lychgate import (
 )
 from lychgate_tools.operate.directory import require_directory
 from lychgate_tools.options import positive
-from lychgate_tools.ui import ExitCode, Progress, UserError, add_command, plain, table, wrapped
+from lychgate_tools.ui import (
+    ExitCode,
+    Progress,
+    UserError,
+    add_command,
+    counted,
+    plain,
+    table,
+    wrapped,
+)
 
 EXAMPLE = """lychgate dead list storage --class 'shop.*'
   lychgate dead show storage 00001764500000000000-0123456789abcdef
@@ -86,11 +95,14 @@ def run(args: argparse.Namespace) -> int:
             chosen = _chosen(store, args)
             code = action(store, chosen, args)
             _report_damage(store, args)
+        ids = {dead.task_id for dead in chosen}
+        if args.action in ("retry", "remove") and len(chosen) > len(ids):
+            _say(f"These {len(ids)} ids had {len(chosen)} records, which were all chosen.")
     except ConfigError as error:
         raise UserError(str(error), ExitCode.USAGE) from error
     except LychgateError as error:
         raise UserError(str(error), ExitCode.FAULT) from error
-    for task_id in sorted(set(args.ids) - {dead.task_id for dead in chosen}):
+    for task_id in sorted(set(args.ids) - ids):
         _say(f"No dead task has the id {plain(task_id)}; `lychgate dead list` shows the ids.")
         code = ExitCode.SHORT
     return code
@@ -108,6 +120,13 @@ def _open(args: argparse.Namespace) -> Disk | Sql:
             "If both are right, somebody has deleted the dead tasks",
             ExitCode.USAGE,
         )
+    owner = os.lstat(_dead_file(args)).st_uid
+    if args.action == "retry" and owner != os.geteuid():
+        raise UserError(
+            "the workers could not read the tasks that you enqueue, because the store belongs "
+            f"to another user; run the command as that user, with sudo -u '#{owner}'",
+            ExitCode.USAGE,
+        )
     return Disk(args.store, args.prefix, codec=codec)
 
 
@@ -119,7 +138,8 @@ def _chosen(store: Disk | Sql, args: argparse.Namespace) -> list[DeadTask]:
     """Return all records of each chosen id, because a store removes all records of an id."""
 
     def matches(name: str, patterns: list[str]) -> bool:
-        return not patterns or any(fnmatchcase(name, pattern) for pattern in patterns)
+        without_sets = [pattern.replace("[", "[[]") for pattern in patterns]
+        return not patterns or any(fnmatchcase(name, pattern) for pattern in without_sets)
 
     is_first_page = args.action == "list" and not (args.classes or args.errors)
     records = store.list_dead_tasks(args.limit + 1 if is_first_page else None)
@@ -157,7 +177,7 @@ def _retry(store: Disk | Sql, chosen: list[DeadTask], args: argparse.Namespace) 
             progress.update(number)
             yield dead
 
-    with Queue(store) as queue, Progress("retrying", len(chosen), "tasks") as progress:
+    with Queue(store) as queue, Progress("preparing", len(chosen), "tasks") as progress:
         new_ids = queue.retry_all_dead(with_progress())  # This logs why a task stays dead.
     by_id = {dead.task_id: dead for dead in chosen}
     for task_id, dead in by_id.items():
@@ -177,7 +197,10 @@ def _remove(store: Disk | Sql, chosen: list[DeadTask], args: argparse.Namespace)
 
 
 def _report_damage(store: Disk | Sql, args: argparse.Namespace) -> None:
-    if isinstance(store, Disk) and store.stats().get("dead_lines_skipped"):
+    counters = store.stats()
+    if dropped := counters.get("dead_lines_dropped"):
+        _say(f"The removal has also dropped {counted(dropped, 'damaged line')} from the file.")
+    elif counters.get("dead_lines_skipped"):
         _say("Some lines were skipped, because they are damaged or foreign. To see them, run:")
         # The command is not wrapped, so that the operator can copy it.
         print(f"lychgate inspect {shlex.quote(_dead_file(args))}", file=sys.stderr)
