@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -11,7 +12,7 @@ from typing import Any
 import pytest
 
 from engine.queue_apps import PATIENCE_S
-from lychgate import Disk, Limits, Memory, Nil, Registry, aio
+from lychgate import Disk, Limits, Memory, Nil, Queue, Registry, TaskCall, aio
 
 
 @pytest.mark.parametrize("is_cancelled", [True, False], ids=["run is cancelled", "the loop ends"])
@@ -44,6 +45,39 @@ def test_interrupted_runs_do_not_count_as_attempts(is_cancelled: bool) -> None:
     jobs: list[Any] = [job for _, job, _ in memory.pending_tasks()]
     assert [job["attempts"] for job in jobs] == [0] * 8
     assert not any(row.claim or row.was_interrupted for row in memory.rows.values())
+
+
+@pytest.mark.filterwarnings("ignore")  # asyncio complains about what a closed loop leaves behind.
+@pytest.mark.parametrize("has_begun", [False, True])
+def test_a_closed_loop_ends_the_worker_and_costs_no_attempt(has_begun: bool) -> None:
+    """The loop is closed without cancelling its tasks, before or during their runs (U7)."""
+    tasks, memory, loop = Registry(), Memory(), asyncio.new_event_loop()
+    begun = asyncio.Event()
+
+    @tasks.task(max_retries=0)
+    async def work() -> None:
+        begun.set()
+        await asyncio.sleep(PATIENCE_S)
+
+    def enqueue() -> None:
+        Queue(memory, registry=tasks).enqueue_many([TaskCall(work)] * 20)
+
+    queue = aio.Queue(memory, registry=tasks)
+    if has_begun:
+        enqueue()
+    run = loop.create_task(queue.run())
+    loop.run_until_complete(begun.wait() if has_begun else asyncio.sleep(0))
+    loop.close()
+    if not has_begun:
+        enqueue()
+    process = queue._processes.mine()
+    with process._state:
+        assert process._state.wait_for(lambda: process._worker is None, PATIENCE_S)
+    jobs: list[Any] = [job for _, job, _ in memory.pending_tasks()]
+    assert [job["attempts"] for job in jobs] == [0] * 20
+    assert not any(row.claim or row.was_interrupted for row in memory.rows.values())
+    del run
+    gc.collect()  # The complaints must not reach another test.
 
 
 def test_a_task_that_cancels_itself_has_failed() -> None:

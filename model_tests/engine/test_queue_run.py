@@ -6,12 +6,15 @@ The simulation in model_tests/derived/ tests races, kills and injected errors.
 from __future__ import annotations
 
 import asyncio
+import gc
 import logging
 import subprocess
 import sys
 import threading
+import time
+import weakref
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from contextvars import ContextVar
 from pathlib import Path
 from typing import Any
@@ -25,6 +28,7 @@ from lychgate import (
     Current,
     Disk,
     Limits,
+    ManualClock,
     Memory,
     Nil,
     NotRetriable,
@@ -35,8 +39,11 @@ from lychgate import (
     Registry,
     StoreUnavailable,
     Task,
+    TaskCall,
+    Undecodable,
     current,
 )
+from lychgate.core.lines import seal
 from lychgate.records import JSON
 
 ONE = Limits(concurrency=1)
@@ -149,13 +156,17 @@ def test_an_unknown_task_waits_for_a_release_that_knows_it(app: App) -> None:
     producer = app.queue(registry=new_release, clock=app.clock)
     task_id, _ = producer.enqueue(known), producer.enqueue(forgotten)
     producer.close()
-    worker = app.queue(Limits(1, unloadable_timeout=300), clock=app.clock)
+
+    def start_a_worker() -> None:  # No worker lives long enough to measure the time-out.
+        with closing(app.queue(Limits(1, unloadable_timeout=300), clock=app.clock)) as worker:
+            worker.run(until_idle=True)
+
     for _ in range(5):
-        worker.run(until_idle=True)
+        start_a_worker()
         app.clock.move(60)
     assert app.dead() == []
     app.tasks.task(name="known")(known)
-    worker.run(until_idle=True)
+    start_a_worker()
     assert runs == [Current(task_id, 1, None)]
     assert app.dead() == [("forgotten", "lychgate.Unloadable")]
 
@@ -181,6 +192,102 @@ def test_a_value_that_cannot_be_written_again_is_dead_lettered_as_text(tmp_path:
         queue.run(until_idle=True)
         (dead,) = disk.list_dead_tasks()
         assert "odd" in repr(dead.context) and queue.depth().waiting == 0
+
+
+def test_a_task_of_an_unknown_codec_waits_for_the_time_out_too(tmp_path: Path) -> None:
+    """Nothing can be written into its value, so its id tells how long it has waited (U12)."""
+    clock = ManualClock(time.time())
+    with Disk(tmp_path) as disk:
+        disk.add_task(Undecodable("newer", b"?"))
+    for seconds, dead_tasks in (0, 0), (200, 0), (200, 1):
+        clock.move(seconds)
+        with Queue(disk := Disk(tmp_path), Limits(unloadable_timeout=300), clock=clock) as queue:
+            queue.run(until_idle=True)
+            assert len(disk.list_dead_tasks()) == dead_tasks
+
+
+@pytest.mark.parametrize("fields", [b":0", b"%41:0", b"\xed\xa0\x80\xed\xb0\x80:0", b"a:nan"])
+def test_a_line_with_an_invalid_id_or_time_stops_no_other_task(
+    tmp_path: Path, fields: bytes
+) -> None:
+    """The line stays in the log, and is reported (D39)."""
+    tasks, ran = Registry(), list[int]()
+    work = tasks.task(name="?")(lambda: ran.append(1))
+    with Queue(Disk(tmp_path), registry=tasks) as queue:
+        queue.enqueue(work)
+    [log], line = tmp_path.glob("deferred-0-*"), seal(b"add:%b:%b" % (fields, JSON.dumps(JOB)))
+    log.write_bytes(line + log.read_bytes())
+    with Queue(Disk(tmp_path), registry=tasks) as queue:
+        queue.run(until_idle=True)
+        assert ran == [1] and queue.stats()["wal_lines_skipped"] == 1
+    assert line in next(tmp_path.glob("deferred-0-*")).read_bytes()
+
+
+@pytest.mark.parametrize("app", ["seven"], indirect=True)
+def test_a_backend_that_returns_an_empty_id_stops_no_other_task(app: App) -> None:
+    backend = app.backend()
+    backend.pending_tasks = lambda: [("", JOB, None), ("sound", JOB, None)]
+    app.tasks.task(name="?")(lambda: None)
+    with Queue(backend, registry=app.tasks) as queue:
+        queue.run(until_idle=True)
+        assert queue.stats()["queue_completed"] == 1
+
+
+@pytest.mark.parametrize("app", ["memory", "aio-disk"], indirect=True)
+@pytest.mark.parametrize("is_coroutine", [False, True])
+@pytest.mark.parametrize("max_retries", [0, 1])
+def test_a_failed_run_keeps_none_of_its_variables(
+    app: App, is_coroutine: bool, max_retries: int
+) -> None:
+    """The next run finds them freed without the collector, although pytest keeps the log."""
+    variables, alive = weakref.WeakSet[threading.Event](), list[int]()
+
+    def function() -> None:
+        alive.append(len(variables))
+        variables.add(variable := threading.Event())
+        try:
+            raise KeyError
+        except KeyError as error:
+            last = ValueError(bool(variable))  # This variable makes a cycle with the traceback.
+            raise last from error
+
+    async def coroutine() -> None:
+        function()
+
+    declare = app.tasks.task(max_retries=max_retries, retry_in={ValueError: 0})
+    task, queue = declare(coroutine if is_coroutine else function), app.queue(ONE)
+    queue.enqueue(task)
+    queue.enqueue(task)
+    gc.disable()
+    try:
+        queue.run(until_idle=True)
+    finally:
+        gc.enable()
+    assert alive == [0] * 2 * (1 + max_retries)
+    assert all("in function" in dead.traceback for dead in app.backend().list_dead_tasks())
+
+
+def test_a_worker_that_cannot_make_an_event_loop_blames_no_task() -> None:
+    tasks, memory = Registry(), Memory()
+
+    @tasks.task(max_retries=0)
+    async def work() -> None: ...
+
+    with Queue(memory, registry=tasks) as queue:
+        queue.enqueue(work)
+        failing = mock.patch("asyncio.events.new_event_loop", side_effect=OSError("no descriptor"))
+        with failing, pytest.raises(OSError, match="no descriptor"):
+            queue.run(until_idle=True)
+    assert memory.list_dead_tasks() == [] and len(memory.pending_tasks()) == 1
+
+
+def test_enqueue_waits_for_no_room_by_default() -> None:
+    """A web request must not fail because the workers are down (U5)."""
+    tasks = Registry()
+    work = tasks.task(lambda: None)
+    with Queue(Memory(), Limits(enqueue_timeout=0), registry=tasks) as queue:
+        queue.enqueue_many([TaskCall(work)] * 10_001)
+        assert queue.enqueue(work)
 
 
 def test_all_threads_are_used_and_no_more(app: App) -> None:

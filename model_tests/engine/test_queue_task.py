@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import dataclasses
+import importlib
 import json
+from collections.abc import Callable
+from pathlib import Path
 
 import pytest
 from hypothesis import given
@@ -140,10 +143,7 @@ def test_wrong_declarations() -> None:
 
 
 def test_two_tasks_of_one_name() -> None:
-    """A stored name must identify one task, but a reloaded module may replace its own tasks.
-
-    See requirement U6.
-    """
+    """A stored name must identify one task (U6)."""
     tasks = Registry()
 
     def first() -> None: ...
@@ -156,6 +156,27 @@ def test_two_tasks_of_one_name() -> None:
     again = dataclasses.replace(tasks.declared(first))
     tasks.task(name="work")(first)
     assert tasks.named("work") == again
+
+
+def test_tasks_that_differ_only_in_their_closure_or_options_need_two_names() -> None:
+    """Their module and name are the same, as under a decorator without `functools.wraps`."""
+    tasks = Registry()
+
+    def made(number: int) -> Callable[[], int]:
+        return lambda: number
+
+    first = tasks.task(made(1))
+    with pytest.raises(ConfigError, match="functools.wraps"):
+        tasks.task(made(2))
+    with pytest.raises(ConfigError, match="two tasks are named"):
+        tasks.task(max_retries=0)(first)
+
+
+def test_a_module_may_be_reloaded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "reloaded.py").write_text("from lychgate import task\n@task\ndef work(): ...\n")
+    monkeypatch.syspath_prepend(tmp_path)
+    module = importlib.reload(importlib.import_module("reloaded"))
+    assert registry.named("reloaded.work").call is module.work
 
 
 def test_the_common_registry() -> None:

@@ -44,18 +44,24 @@ def _traceback(error: BaseException) -> str:
 
 def _messages(first: BaseException) -> Iterator[str]:
     """Yield those messages and notes of an error and its causes that have control characters."""
-    errors: list[BaseException | None] = [first]  # A chain may be too long for a recursion.
+    for error in linked_errors(first):
+        try:
+            said = [str(error), *getattr(error, "__notes__", [])]
+        except Exception:  # The traceback leaves out a broken `__str__` as well.
+            said = []
+        yield from (it for it in said if isinstance(it, str) and not it.isprintable())
+
+
+def linked_errors(first: BaseException | None) -> Iterator[BaseException]:
+    """Yield an error, its causes and contexts, and the members of groups, each of them once."""
+    errors = [first]  # A chain may be too long for a recursion.
     seen: set[int] = set()
     while errors:
         error = errors.pop()
         if error is None or id(error) in seen:
             continue
         seen.add(id(error))
-        try:
-            said = [str(error), *getattr(error, "__notes__", [])]
-        except Exception:  # The traceback leaves out a broken `__str__` as well.
-            said = []
-        yield from (it for it in said if isinstance(it, str) and not it.isprintable())
+        yield error
         errors += [error.__cause__, error.__context__]
         if isinstance(error, BaseExceptionGroup):
             errors += error.exceptions

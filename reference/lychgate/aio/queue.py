@@ -7,9 +7,10 @@ the loop, while a thread of the worker waits for it. Any other task runs in that
 from __future__ import annotations
 
 import asyncio
+import inspect
 import signal
 from collections.abc import Callable, Coroutine, Iterable
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from datetime import datetime, timedelta
 from functools import partial
 from typing import Any, ParamSpec, Self, overload
@@ -18,10 +19,11 @@ from weakref import WeakValueDictionary
 from lychgate.aio.threads import LoopThreads, OsLoopThreads
 from lychgate.backend import Backend, Depth, check_backend
 from lychgate.clock import Clock, SystemClock
+from lychgate.queue.errors import QueueClosed
 from lychgate.queue.options import Enqueuer, Options, TaskCall, split_options
 from lychgate.queue.policy import Limits
 from lychgate.queue.process import Processes, Setup
-from lychgate.queue.runner import Hook
+from lychgate.queue.runner import Abort, Hook
 from lychgate.queue.signals import stopping_on_signals
 from lychgate.queue.store import Receipt
 from lychgate.queue.task import Registry, Task, registry
@@ -31,6 +33,9 @@ from lychgate.records import DeadTask
 P = ParamSpec("P")
 
 KEYED_CALLS_MAX = 8
+
+CLOSED_LOOP_S = 1.0
+"""A thread that waits for a coroutine notices within these seconds that its loop was closed."""
 
 CLEAN_UP_S = 1.0
 """A coroutine that is cancelled at the end of the grace period has these seconds to clean up."""
@@ -214,7 +219,7 @@ class Coroutines:
         self._earlier_cancellations = self._cancellations()
         self._tasks: set[asyncio.Task[BaseException | None]] = set()
 
-    def run_on_loop(self, coroutine: Coroutine[Any, Any, None]) -> None:
+    def run_on_loop(self, coroutine: Coroutine[Any, Any, None], abort: Abort) -> None:
         """Run a coroutine on the loop, and make the calling thread wait for its end."""
         ended = self._threads.condition()
         errors: list[BaseException | None] = []
@@ -234,11 +239,18 @@ class Coroutines:
                 errors.append(asyncio.CancelledError() if task.cancelled() else task.result())
                 ended.notify_all()
 
-        self._loop.call_soon_threadsafe(begin)  # The task gets a copy of this thread's context.
+        with suppress(RuntimeError):  # The loop is closed, which the wait below notices.
+            self._loop.call_soon_threadsafe(begin)  # The task gets a copy of this thread's context.
         with ended:
-            ended.wait_for(lambda: bool(errors))
-        if errors[0] is not None:
-            raise errors[0]
+            while not errors and not self._loop.is_closed():
+                ended.wait_for(lambda: bool(errors), CLOSED_LOOP_S)
+        if not errors:
+            if inspect.getcoroutinestate(coroutine) == inspect.CORO_CREATED:
+                coroutine.close()
+            abort(closed := QueueClosed("the event loop was closed while the queue was running"))
+            raise closed
+        if (error := errors.pop()) is not None:
+            raise error
 
     def _cancellations(self) -> int:
         return 0 if self._run is None else self._run.cancelling()

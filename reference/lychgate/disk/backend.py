@@ -293,7 +293,8 @@ class Disk:
                 task = decode_payload(self.codec, record.payload)
                 found.append((record.task_id, task, record.publish_at))
             else:
-                self._stats.count("wal_lines_skipped")
+                message = f"this line of a log is invalid, and is left alone: {line[:80]!a}"
+                self._stats.report("wal_lines_skipped", message)
         return found
 
     def _sweep_if_due(self, now: float) -> None:

@@ -26,6 +26,7 @@ from lychgate.records import (
     Codec,
     DeadTask,
     Undecodable,
+    check_id,
     checked_time,
     decode_value,
     encode_value,
@@ -109,11 +110,12 @@ def parse_wal(body: bytes) -> WalAdd | WalRemove | None:
         if kind != b"add":
             return None
         field, time, payload = rest.split(b":", 2)
-        publish_at = float(time)
-        if not math.isfinite(publish_at):
+        task_id, publish_at = check_id(unquote_id(field)), float(time)
+        # No removal could name a task whose id we would write in another way.
+        if quote_id(task_id) != field or not math.isfinite(publish_at):
             return None
-        return WalAdd(unquote_id(field), publish_at or None, payload)
-    except ValueError:
+        return WalAdd(task_id, publish_at if publish_at > 0 else None, payload)
+    except ValueError:  # This includes Refused.
         return None
 
 
@@ -198,7 +200,7 @@ def parse_dead(codec: Codec, body: bytes) -> DeadTask | None:
             name, data = str(fields["codec"]), b64decode(fields["data"], validate=True)
         enqueued_at = fields["enqueued_at"]
         return DeadTask(
-            task_id=str(fields["task_id"]),
+            task_id=check_id(fields["task_id"]),
             task_class=str(fields["task_class"]),
             attempts=int(fields["attempts"]),
             context=decode_value(codec, name, data),

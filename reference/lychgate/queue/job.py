@@ -3,7 +3,7 @@
     {"task": "shop.send", "args": ["a@b"], "kwargs": {}, "enqueued_at": 1764500000.0,
      "attempts": 1, "crashes": 0, "alone": false, "retry_of": null, "key": null}
 
-Only `outcomes.py` changes the counts.
+Only `outcomes.py` changes the counts. It adds `unloadable_since` while no worker knows the task.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ def _is_time(value: object) -> TypeGuard[float]:
 
 
 def _is_count(value: object) -> TypeGuard[int]:
-    return isinstance(value, int) and not isinstance(value, bool) and value >= 0
+    return isinstance(value, int) and not isinstance(value, bool) and 0 <= value < 2**62
 
 
 def name_of(value: object) -> str:

@@ -8,12 +8,15 @@ becomes a *suspect*, which runs alone, and only a crash of such a run makes a de
 from __future__ import annotations
 
 from lychgate.clock import Clock
+from lychgate.ids import added_at
 from lychgate.queue.errors import Unloadable, WorkerDied
 from lychgate.queue.job import Job, as_text, attempts_of, name_of, to_json
 from lychgate.queue.policy import DRAW_MAX, RetryPolicy
 from lychgate.queue.store import Claim, DeadLetter, GiveBack, Retry
+from lychgate.records import as_number
 
 _UNLOADABLE_DELAY_S_MIN, _UNLOADABLE_DELAY_S_MAX = 1.0, 60.0
+_UNLOADABLE_SINCE = "unloadable_since"
 
 
 def is_suspect(job: Job, crashes_max: int) -> bool:
@@ -50,24 +53,24 @@ def dead_letter(value: object, error: BaseException) -> DeadLetter:
     return DeadLetter(value, error, name_of(value), attempts_of(value))
 
 
-class UnloadableTasks:
-    """Lets a task wait for a release of the program that can load it, up to a time-out (U12).
+def after_failed_load(
+    claim: Claim, error: Unloadable, timeout: float, now: float
+) -> Retry | DeadLetter:
+    """Let a task wait for a release of the program that can load it, up to a time-out (U12).
 
     During a rolling release, old and new workers share a store, and each may meet a task that only
-    the other knows. The delay doubles each time, so that such tasks cause little work.
+    the other knows. The task itself records since when it has waited, because workers come and go.
+    A run drops that field. The delay doubles each time, so that such tasks cause little work.
     """
-
-    def __init__(self, timeout: float, clock: Clock) -> None:
-        self._timeout = timeout
-        self._clock = clock
-        # The attempts are part of the key, so the wait begins again after a run elsewhere.
-        self._first_seen: dict[tuple[str, int], float] = {}
-
-    def outcome(self, claim: Claim, error: Unloadable) -> Retry | DeadLetter:
-        key, now = (claim.task_id, attempts_of(claim.value)), self._clock.elapsed()
-        waited = now - self._first_seen.setdefault(key, now)
-        if error.elsewhere and waited < self._timeout:
-            delay = min(max(waited, _UNLOADABLE_DELAY_S_MIN), _UNLOADABLE_DELAY_S_MAX)
-            return Retry(claim.value, delay)
-        self._first_seen.pop(key, None)
-        return dead_letter(claim.value, error)
+    if isinstance(claim.value, dict):
+        original: object = {key: it for key, it in claim.value.items() if key != _UNLOADABLE_SINCE}
+        noted = as_number(claim.value.get(_UNLOADABLE_SINCE))
+        since = noted if noted is not None and noted <= now else now
+        waiting: object = {**claim.value, _UNLOADABLE_SINCE: since}
+    else:  # We cannot write into bytes that we cannot decode, so we count from the enqueue.
+        original, waiting, since = claim.value, claim.value, added_at(claim.task_id)
+    waited = now - since
+    if not error.elsewhere or waited >= timeout:
+        return dead_letter(original, error)
+    delay = min(waited, timeout - waited, _UNLOADABLE_DELAY_S_MAX)
+    return Retry(waiting, max(delay, _UNLOADABLE_DELAY_S_MIN))

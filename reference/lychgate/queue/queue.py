@@ -7,7 +7,6 @@ queue.run()  # This returns after SIGTERM, SIGINT or stop().
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Iterable
 from contextlib import nullcontext
 from datetime import datetime, timedelta
@@ -19,7 +18,7 @@ from lychgate.clock import Clock, SystemClock
 from lychgate.queue.options import Enqueuer, Options, TaskCall, split_options
 from lychgate.queue.policy import Limits
 from lychgate.queue.process import Processes, Setup
-from lychgate.queue.runner import Hook
+from lychgate.queue.runner import Hook, run_in_new_loop
 from lychgate.queue.signals import SIGNALS, stopping_on_signals
 from lychgate.queue.store import Receipt
 from lychgate.queue.task import Registry, Task, registry
@@ -184,7 +183,7 @@ class Queue:
         """
         process = self._processes.mine()
         with stopping_on_signals(process.stop, SIGNALS) if signals else nullcontext():
-            process.run(process.new_worker(until_idle, asyncio.run))
+            process.run(process.new_worker(until_idle, run_in_new_loop))
 
     def stop(self) -> None:
         """Begin no more runs. `run` returns when the runs or the grace period have ended (U9).

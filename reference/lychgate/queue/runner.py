@@ -12,6 +12,7 @@ from typing import Any
 
 from lychgate.clock import Clock
 from lychgate.errors import Refused
+from lychgate.log import linked_errors
 from lychgate.log import queue_log as log
 from lychgate.queue import outcomes
 from lychgate.queue.errors import TimeLimitExceeded, Unloadable
@@ -25,7 +26,10 @@ from lychgate.stats import Stats
 Hook = Callable[[Current], AbstractContextManager[object]]
 """A hook returns a context manager, inside which the task runs."""
 
-RunCoroutine = Callable[[Coroutine[Any, Any, None]], None]
+Abort = Callable[[BaseException], None]
+"""Such a function ends the worker with an error of its own, and gives its tasks back uncounted."""
+
+RunCoroutine = Callable[[Coroutine[Any, Any, None], Abort], None]
 """Such a function runs a coroutine to its end, and raises what the coroutine raises."""
 
 
@@ -47,7 +51,6 @@ class Runner:
         self._hook: Hook = hook or nullcontext
         self._clock = clock
         self._stats = stats
-        self._unloadable = outcomes.UnloadableTasks(limits.unloadable_timeout, clock)
 
     def load(self, claim: Claim) -> Run | Outcome:
         """Return the run of a claim, or the outcome to store if the task must not run now."""
@@ -60,7 +63,8 @@ class Runner:
             to_json(job)  # This raises Refused now if no outcome could be made after the run.
             spec = self._registry.named(job.task)
         except Unloadable as error:
-            outcome = self._unloadable.outcome(claim, error)
+            timeout = self._limits.unloadable_timeout
+            outcome = outcomes.after_failed_load(claim, error, timeout, self._clock.now())
             log.warning("Task %s cannot be loaded: %s.", claim.task_id, error)
             may_wait = isinstance(outcome, Retry)
             self._stats.count("queue_left_to_others" if may_wait else "queue_unloadable")
@@ -69,18 +73,18 @@ class Runner:
             return outcomes.dead_letter(claim.value, error)
         return Run(claim, job, spec)
 
-    def call(self, run: Run, run_coroutine: RunCoroutine) -> BaseException | None:
+    def call(self, run: Run, run_coroutine: RunCoroutine, abort: Abort) -> BaseException | None:
         """Run a task in an empty context. Return what it has raised, even if that is SystemExit."""
         began = self._clock.elapsed()
         try:
-            Context().run(self._call, run, run_coroutine)
+            Context().run(self._call, run, run_coroutine, abort)
         except BaseException as error:
             return error
         seconds = self._clock.elapsed() - began
         log.info("Task %s (%s) ran in %.3f s.", run.claim.task_id, run.job.task, seconds)
         return None
 
-    def _call(self, run: Run, run_coroutine: RunCoroutine) -> None:
+    def _call(self, run: Run, run_coroutine: RunCoroutine, abort: Abort) -> None:
         job = run.job
         current = Current(run.claim.task_id, job.attempts + 1, job.retry_of, job.key)
         running.set(current)
@@ -88,7 +92,11 @@ class Runner:
         with self._hook(current), ending_forked_children():
             result = run.spec.call(*own.args, **own.kwargs)
             if inspect.iscoroutine(result):
-                run_coroutine(_within(run.spec.time_limit, result))
+                try:
+                    run_coroutine(_within(run.spec.time_limit, result), abort)
+                finally:
+                    if inspect.getcoroutinestate(result) == inspect.CORO_CREATED:
+                        result.close()  # Python would warn that it was never awaited.
 
     def outcome(self, run: Run, error: BaseException | None) -> Outcome:
         """Return what follows from a run that has raised `error`, or has succeeded."""
@@ -105,6 +113,31 @@ class Runner:
             text = "Task %s (%s) failed, and will run again in %.1f s."
             log.warning(text, *task, outcome.delay, exc_info=error)
         return outcome
+
+
+def drop_frames(error: BaseException | None) -> None:
+    """Free the variables of a task that has failed, such as a file that it has locked.
+
+    A traceback keeps every frame alive. It is usually part of a cycle, which only the garbage
+    collector would end, and a log handler may keep its first entry.
+    """
+    for linked in linked_errors(error):
+        if linked.__traceback__ is not None:
+            linked.__traceback__.tb_next = None
+        BaseException.with_traceback(linked, None)  # This works for a frozen dataclass too.
+
+
+def run_in_new_loop(coroutine: Coroutine[Any, Any, None], abort: Abort) -> None:
+    """Run a coroutine as `asyncio.run` does. A loop that cannot be made is not its failure."""
+    loop = asyncio.Runner()
+    try:
+        loop.get_loop()
+    except OSError as error:
+        coroutine.close()
+        abort(error)
+        raise
+    with loop:
+        loop.run(coroutine)
 
 
 async def _within(seconds: float | None, coroutine: Coroutine[Any, Any, object]) -> None:

@@ -17,6 +17,7 @@ A task may run more than once. `current()` returns its id, which stays the same 
 from __future__ import annotations
 
 import inspect
+import sys
 from collections.abc import Callable, Mapping
 from contextvars import ContextVar
 from dataclasses import dataclass
@@ -39,7 +40,8 @@ class TaskSpec:
     name: str
     call: Callable[..., object]
     policy: RetryPolicy
-    origin: tuple[str, str]
+    origin: str
+    module: object  # This is the `__spec__` of the declaring module, which a reload replaces.
     signature: inspect.Signature
     time_limit: float | None
 
@@ -140,21 +142,23 @@ class Registry:
     ) -> None:
         if inspect.isgeneratorfunction(code) or inspect.isasyncgenfunction(code):
             raise ConfigError(f"{target.__qualname__} is a generator: calling it would run nothing")
-        if time_limit is not None and not inspect.iscoroutinefunction(code):
+        if check_time_limit(time_limit) is not None and not inspect.iscoroutinefunction(code):
             raise ConfigError(
                 f"{target.__qualname__} cannot have a time_limit, because Python cannot end a "
                 "thread; make it a coroutine, or give time-outs to the calls that it makes"
             )
-        origin = (target.__module__, target.__qualname__)
-        stored = ".".join(origin) if name is None else name
-        known = self._by_name.get(stored)
-        if known is not None and known.origin != origin:
-            raise ConfigError(
-                f"two tasks are named {stored!r}: {'.'.join(known.origin)} and "
-                f"{'.'.join(origin)}; give one of them another name"
-            )
+        origin = f"{target.__module__}.{target.__qualname__}"
+        module = getattr(sys.modules.get(target.__module__), "__spec__", None)
+        stored = origin if name is None else name
         call = _instantiate(target) if isinstance(target, type) else target
-        spec = TaskSpec(stored, call, policy, origin, signature, check_time_limit(time_limit))
+        spec = TaskSpec(stored, call, policy, origin, module, signature, time_limit)
+        known = self._by_name.get(stored, spec)
+        is_reload = known.origin == origin and known.module is not module
+        if known != spec and not is_reload:
+            raise ConfigError(
+                f"two tasks are named {stored!r}: {known.origin} and {origin}; give one of them "
+                "another name. If a decorator has wrapped them, it must use functools.wraps"
+            )
         self._by_name[stored] = self._by_target[target] = spec
 
     def named(self, name: str) -> TaskSpec:

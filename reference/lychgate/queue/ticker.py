@@ -13,8 +13,13 @@ from lychgate.log import queue_log as log
 from lychgate.stats import Stats
 from lychgate.threads import Threads
 
-SOON_S = 1.0
-"""A tick that is due within this many seconds is soon enough for every change until then."""
+PAUSE_S = 0.01
+"""The changes of this many seconds share one tick, unless the backend asks for an earlier one."""
+
+ERROR_PAUSE_S = 1.0
+
+LINGER_S = 1.0
+"""The thread waits this long for a change before it ends, because a new thread is expensive."""
 
 
 class Ticker:
@@ -50,28 +55,26 @@ class Ticker:
             self._state.notify_all()
 
     def _tick_while_needed(self) -> None:
-        seconds: float | None = 0.0
-        while self._wait(seconds):
+        while True:
             now, began = self._clock.now(), self._clock.elapsed()
             try:
-                due_at = self._tick(now)
+                due_at, pause = self._tick(now), PAUSE_S
             except Exception:
                 if not self._is_closed:
                     log.exception("The backend's tick failed, and will be repeated.")
                     self._stats.count("queue_store_errors")
-                seconds = SOON_S
-            else:
-                seconds = None if due_at is None else due_at - now - (self._clock.elapsed() - began)
+                due_at, pause = now + ERROR_PAUSE_S, ERROR_PAUSE_S
+            spent = self._clock.elapsed() - began
+            if not self._wait(pause, None if due_at is None else due_at - now - spent):
+                return
 
-    def _wait(self, seconds: float | None) -> bool:
-        """Wait until the next tick is due. Return False if the thread is no longer needed."""
+    def _wait(self, pause: float, due_in: float | None) -> bool:
+        """Wait until a tick is due, or for a change after the pause. Return False to end."""
+        seconds = LINGER_S if due_in is None else max(0.0, due_in)
         with self._state:
-            if seconds is not None and seconds <= SOON_S:
-                self._state.wait_for(lambda: self._is_closed, max(0.0, seconds))
-            elif seconds is not None:
-                self._state.wait_for(lambda: self._is_closed or self._has_changed, seconds)
-            if self._is_closed or (seconds is None and not self._has_changed):
-                self._has_thread = False
-                return False
+            self._state.wait_for(lambda: self._is_closed, min(pause, seconds))
+            if seconds > pause:
+                self._state.wait_for(lambda: self._is_closed or self._has_changed, seconds - pause)
+            self._has_thread = not self._is_closed and (self._has_changed or due_in is not None)
             self._has_changed = False
-            return True
+            return self._has_thread

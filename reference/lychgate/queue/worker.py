@@ -23,7 +23,7 @@ from lychgate.queue.errors import StoreUnavailable
 from lychgate.queue.job import to_json
 from lychgate.queue.outcomes import after_refusal, is_suspect
 from lychgate.queue.policy import Limits
-from lychgate.queue.runner import Run, RunCoroutine, Runner
+from lychgate.queue.runner import Run, RunCoroutine, Runner, drop_frames
 from lychgate.queue.store import Claim, DeadLetter, Done, GiveBack, Outcome, Slot, Store
 from lychgate.stats import Stats
 from lychgate.threads import Threads
@@ -183,13 +183,26 @@ class Worker:
                 self._runs[slot] = run  # BeginRun
         if not may_begin:
             return self._finish(run.claim, GiveBack(run.claim.value))  # Decline
-        error = self._runner.call(run, self._run_coroutine)  # RunSucceeds, RunFails
+        outcome = self._call(run)  # RunSucceeds, RunFails
+        if outcome is None:
+            return None  # The grace period has ended, and `_give_back` stores the outcome.
+        try:
+            return self._finish(run.claim, outcome)
+        finally:
+            if isinstance(outcome, DeadLetter):
+                drop_frames(outcome.error)
+
+    def _call(self, run: Run) -> Outcome | None:
+        """Call a task, and return the outcome. Return None if the run was taken from us."""
+        error = self._runner.call(run, self._run_coroutine, self._abort)
         with self._state:
-            if self._runs.pop(slot, None) is None:
-                return None  # The grace period has ended, and `_give_back` stores the outcome.
+            is_ours = self._runs.pop(run.claim.slot, None) is not None
             if self._is_stopping():
                 self._state.notify_all()
-        return self._finish(run.claim, self._runner.outcome(run, error))
+        outcome = self._runner.outcome(run, error) if is_ours else None
+        if not isinstance(outcome, DeadLetter):  # A dead task still needs its traceback.
+            drop_frames(error)
+        return outcome
 
     def _run_alone(self, run: Run) -> Lease | None:
         """Run a suspect while no other thread has a claim, and tell the store so beforehand."""
@@ -330,6 +343,11 @@ class Worker:
         with self._state:
             self._failure = self._failure or error
             self.stop()
+
+    def _abort(self, error: BaseException) -> None:
+        """End at once, because we cannot run tasks. None of them is to blame."""
+        self._fail(error)
+        self.end_grace()
 
     def _advance(self, phase: Phase) -> None:
         with self._state:
