@@ -1,4 +1,4 @@
-"""The engine's own backends Disk, aio.Disk and Nil pass every level that applies to them."""
+"""The engine's own backends Disk and Nil pass every level that applies to them."""
 
 from __future__ import annotations
 

@@ -80,10 +80,27 @@ def test_a_process_without_a_worker_warns_once(
         if has_run:
             queue.run(until_idle=True)
         queue.enqueue(work)
-        assert has_run or warned.wait(PATIENCE_S)
+        assert warned.wait(PATIENCE_S)
         queue.enqueue(work)
         time.sleep(0.2)
-    assert ["SQLite" in text for text in warnings] == ([] if has_run else [True])
+    assert ["SQLite" in text for text in warnings] == [True]
+
+
+def test_a_process_with_a_worker_does_not_warn(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    tasks = Registry()
+
+    @tasks.task
+    def work() -> None:
+        monkeypatch.setattr(adapter, "WARN_AFTER_S", 0.0)
+        queue.enqueue(work, delay=3600)
+        time.sleep(0.1)
+
+    with Queue(Disk(tmp_path), registry=tasks) as queue:
+        queue.enqueue(work)
+        queue.run(until_idle=True)
+    assert caplog.records == []
 
 
 @pytest.mark.parametrize("code", ERRNOS[:2])

@@ -52,6 +52,7 @@ def test_interrupted_runs_do_not_count_as_attempts(is_cancelled: bool) -> None:
 def test_a_closed_loop_ends_the_worker_and_costs_no_attempt(has_begun: bool) -> None:
     """The loop is closed without cancelling its tasks, before or during their runs (U7)."""
     tasks, memory, loop = Registry(), Memory(), asyncio.new_event_loop()
+    loop.set_exception_handler(lambda *_: None)
     begun = asyncio.Event()
 
     @tasks.task(max_retries=0)

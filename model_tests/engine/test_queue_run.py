@@ -11,7 +11,6 @@ import logging
 import subprocess
 import sys
 import threading
-import time
 import weakref
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
@@ -195,15 +194,22 @@ def test_a_value_that_cannot_be_written_again_is_dead_lettered_as_text(tmp_path:
 
 
 def test_a_task_of_an_unknown_codec_waits_for_the_time_out_too(tmp_path: Path) -> None:
-    """Nothing can be written into its value, so its id tells how long it has waited (U12)."""
-    clock = ManualClock(time.time())
-    with Disk(tmp_path) as disk:
-        disk.add_task(Undecodable("newer", b"?"))
-    for seconds, dead_tasks in (0, 0), (200, 0), (200, 1):
+    """Only the time since a worker first met it counts, and its codec still reads it (U12)."""
+
+    class Newer:
+        name, dumps, loads = "newer", staticmethod(JSON.dumps), staticmethod(JSON.loads)
+
+    clock = ManualClock()
+    with Disk(tmp_path, codec=Newer()) as disk:
+        disk.add_task(7)
+    for seconds, waiting in (9000, [7]), (200, [7]), (200, []):
         clock.move(seconds)
-        with Queue(disk := Disk(tmp_path), Limits(unloadable_timeout=300), clock=clock) as queue:
+        with Queue(Disk(tmp_path), Limits(unloadable_timeout=300), clock=clock) as queue:
             queue.run(until_idle=True)
-            assert len(disk.list_dead_tasks()) == dead_tasks
+        with Disk(tmp_path, codec=Newer()) as disk:
+            assert [task for _, task, _ in disk.pending_tasks()] == waiting
+    with Disk(tmp_path) as disk:
+        assert [dead.context for dead in disk.list_dead_tasks()] == [Undecodable("newer", b"7")]
 
 
 @pytest.mark.parametrize("fields", [b":0", b"%41:0", b"\xed\xa0\x80\xed\xb0\x80:0", b"a:nan"])
@@ -248,8 +254,8 @@ def test_a_failed_run_keeps_none_of_its_variables(
         try:
             raise KeyError
         except KeyError as error:
-            last = ValueError(bool(variable))  # This variable makes a cycle with the traceback.
-            raise last from error
+            last = error  # This variable makes a cycle with its own traceback.
+        raise ValueError(bool(variable), repr(last))
 
     async def coroutine() -> None:
         function()
@@ -279,6 +285,27 @@ def test_a_worker_that_cannot_make_an_event_loop_blames_no_task() -> None:
         with failing, pytest.raises(OSError, match="no descriptor"):
             queue.run(until_idle=True)
     assert memory.list_dead_tasks() == [] and len(memory.pending_tasks()) == 1
+
+
+def test_a_worker_that_outlives_the_main_thread_blames_no_task(tmp_path: Path) -> None:
+    """Python then refuses to give work to any pool of threads."""
+    program = """
+import asyncio, threading, lychgate
+queue = lychgate.Queue(lychgate.Disk("."), lychgate.Limits(concurrency=1))
+
+@lychgate.task(max_retries=0)
+async def work():
+    threading.main_thread().join()
+    await asyncio.to_thread(print)
+
+queue.enqueue(work)
+import concurrent.futures.thread
+threading.Thread(target=queue.run, kwargs={"until_idle": True, "signals": False}).start()
+"""
+    command = [sys.executable, "-c", program]
+    subprocess.run(command, cwd=tmp_path, timeout=PATIENCE_S, capture_output=True, check=True)
+    with Disk(tmp_path) as disk:
+        assert disk.list_dead_tasks() == [] and len(disk.pending_tasks()) == 1
 
 
 def test_enqueue_waits_for_no_room_by_default() -> None:

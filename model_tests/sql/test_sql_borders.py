@@ -38,8 +38,10 @@ def test_a_row_with_an_invalid_id_stops_nothing(url: str, task_id: str) -> None:
         queue.enqueue(work)
         queue.run(until_idle=True)
         assert queue.stats()["queue_completed"] == queue.stats()["queue_failed"] == 1
-        assert backend.remove_dead_tasks([it.task_id for it in backend.list_dead_tasks()]) == 1
         assert queue.depth().waiting == 0
+        assert backend.find_dead_task(str(backend.list_dead_tasks()[0].task_id))
+        do(url, "UPDATE lychgate_dead_tasks SET task_id = :id", id=task_id)
+        assert len(queue.retry_all_dead()) == 1 and backend.list_dead_tasks() == []
 
 
 @pytest.mark.parametrize("is_within", [False, True])

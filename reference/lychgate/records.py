@@ -29,6 +29,9 @@ ERROR_TEXT_MAX = 8192
 TRACEBACK_TEXT_MAX = 4096
 """At most this many characters are kept of a traceback, namely its end."""
 
+NOTE = "@"
+"""In the stored name of a codec, this begins a note of the queue, which readers ignore (U12)."""
+
 _FRAMES_MAX = 10
 
 _PAIR = re.compile("[\ud800-\udbff][\udc00-\udfff]")
@@ -143,7 +146,7 @@ def encode(codec: Codec, value: object) -> bytes:
 def decode_value(codec: Codec, name: str, data: bytes) -> object:
     """Return the value in bytes that the codec `name` has made, or else an `Undecodable`."""
     try:
-        if name == codec.name:
+        if name.partition(NOTE)[0] == codec.name:
             return codec.loads(data)
         if name == JSON.name:
             return JSON.loads(data)

@@ -59,7 +59,7 @@ ADOPT_EVERY_S = 1.0
 """A worker that has due tasks looks for those of ended processes once in this many seconds."""
 
 WARN_AFTER_S = 10.0
-"""A process logs a warning if it has kept tasks for this long, and has never run a worker."""
+"""A process logs a warning if it has kept tasks for this long, and runs no worker."""
 
 _HEARTBEAT_S = 3600.0
 _NO_WORKER = (
@@ -107,9 +107,9 @@ class BackendStore:
         self._waiting: dict[str, PendingTask] = {}
         self._timetable = Timetable(clock)  # It may have further entries, which are out of date.
         self._held: dict[Slot, Held] = {}
-        self._being_added: set[str] = set()
+        self._being_added: set[str] = set()  # `_add` is writing these, and will then keep them.
         self._in_doubt: set[str] = set()  # The backend may lack these, because a write failed.
-        self._may_warn = True
+        self._has_worker = self._has_warned = False
         self._warn_at = math.inf
 
     def put(self, tasks: Sequence[NewTask]) -> list[Receipt]:
@@ -167,9 +167,9 @@ class BackendStore:
         return self.finish(claim, outcome), self.claim(claim.slot)
 
     def heartbeat(self, worker_id: str) -> float:
-        """Call `tick`, so that even a worker that is idle at once drops expired dead tasks."""
+        """Note that a worker runs. Tick, so that even a short-lived one drops expired tasks."""
         with self._state:
-            self._may_warn, self._warn_at = False, math.inf
+            self._has_worker, self._warn_at = True, math.inf
         self._tick(self._clock.now())
         return _HEARTBEAT_S
 
@@ -177,7 +177,7 @@ class BackendStore:
         """Forget the claims. The next worker finds their field `running` in the backend."""
         with self._choosing, self._state:
             self._held.clear()
-            self._has_read_tasks = False
+            self._has_read_tasks = self._has_worker = False
         self._sync()
 
     def retry_dead(self, successors: Sequence[tuple[str, NewTask]]) -> None:
@@ -212,6 +212,7 @@ class BackendStore:
             self._backend.close()
 
     def _add(self, tasks: Sequence[NewTask]) -> None:
+        """Write new tasks to the backend, and keep those in memory that it may now have."""
         copies = [(task.task_id, self._as_stored(task.value), task.publish_at) for task in tasks]
         ids = [task.task_id for task in tasks]
         stored = tried = 0  # The backend has the first `stored` tasks, and may have all `tried`.
@@ -236,8 +237,8 @@ class BackendStore:
                     self._in_doubt.difference_update(ids[:stored])
                     self._in_doubt.update(ids[stored:tried])
                     self._keep(copies[:tried])
-                    if tried and self._may_warn:
-                        self._may_warn, self._warn_at = False, self._clock.elapsed() + WARN_AFTER_S
+                    if tried and not (self._has_worker or self._has_warned):
+                        self._warn_at = min(self._warn_at, self._clock.elapsed() + WARN_AFTER_S)
 
     def _as_stored(self, value: object) -> object:
         """Return what a run after a restart would get, so that the first run gets the same."""
@@ -336,6 +337,7 @@ class BackendStore:
             if until_warning <= 0:
                 log.warning(_NO_WORKER, WARN_AFTER_S)
                 self._warn_at = until_warning = math.inf
+                self._has_warned = True
         due_at = self._backend.tick(now) if isinstance(self._backend, SupportsTick) else None
         due_at = min(now + until_warning, math.inf if due_at is None else due_at)
         return None if due_at == math.inf else due_at

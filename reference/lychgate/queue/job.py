@@ -13,7 +13,7 @@ from typing import NamedTuple, TypeGuard
 
 from lychgate.errors import Refused
 from lychgate.queue.errors import Unloadable
-from lychgate.records import JSON, Undecodable
+from lychgate.records import JSON, NOTE, Undecodable
 
 _SHOWN_CHARACTERS_MAX = 1_000_000
 
@@ -38,8 +38,9 @@ def to_json(job: Job) -> dict[str, object]:
 def from_json(value: object) -> Job:
     """Return the job in a stored value of any shape, or raise Unloadable (U6)."""
     if isinstance(value, Undecodable):
-        text = f"the payload cannot be decoded, because it is not valid {value.codec}"
-        raise Unloadable(text, elsewhere=value.codec != JSON.name)  # Every release reads JSON.
+        codec = value.codec.partition(NOTE)[0]
+        text = f"the payload cannot be decoded, because it is not valid {codec}"
+        raise Unloadable(text, elsewhere=codec != JSON.name)  # Every release reads JSON.
     if not isinstance(value, dict):
         raise Unloadable(f"the payload is a {type(value).__name__}, and a job is an object")
     name, args, kwargs = value.get("task"), value.get("args"), value.get("kwargs")

@@ -7,13 +7,14 @@ becomes a *suspect*, which runs alone, and only a crash of such a run makes a de
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 from lychgate.clock import Clock
-from lychgate.ids import added_at
 from lychgate.queue.errors import Unloadable, WorkerDied
 from lychgate.queue.job import Job, as_text, attempts_of, name_of, to_json
 from lychgate.queue.policy import DRAW_MAX, RetryPolicy
-from lychgate.queue.store import Claim, DeadLetter, GiveBack, Retry
-from lychgate.records import as_number
+from lychgate.queue.store import DeadLetter, GiveBack, Retry
+from lychgate.records import NOTE, Undecodable, as_number
 
 _UNLOADABLE_DELAY_S_MIN, _UNLOADABLE_DELAY_S_MAX = 1.0, 60.0
 _UNLOADABLE_SINCE = "unloadable_since"
@@ -54,23 +55,37 @@ def dead_letter(value: object, error: BaseException) -> DeadLetter:
 
 
 def after_failed_load(
-    claim: Claim, error: Unloadable, timeout: float, now: float
+    value: object, error: Unloadable, timeout: float, now: float
 ) -> Retry | DeadLetter:
     """Let a task wait for a release of the program that can load it, up to a time-out (U12).
 
     During a rolling release, old and new workers share a store, and each may meet a task that only
     the other knows. The task itself records since when it has waited, because workers come and go.
-    A run drops that field. The delay doubles each time, so that such tasks cause little work.
+    A run drops that note. The delay doubles each time, so that such tasks cause little work.
     """
-    if isinstance(claim.value, dict):
-        original: object = {key: it for key, it in claim.value.items() if key != _UNLOADABLE_SINCE}
-        noted = as_number(claim.value.get(_UNLOADABLE_SINCE))
-        since = noted if noted is not None and noted <= now else now
-        waiting: object = {**claim.value, _UNLOADABLE_SINCE: since}
-    else:  # We cannot write into bytes that we cannot decode, so we count from the enqueue.
-        original, waiting, since = claim.value, claim.value, added_at(claim.task_id)
+    original, noted = _without_note(value)
+    since = noted if noted is not None and noted <= now else now
     waited = now - since
     if not error.elsewhere or waited >= timeout:
         return dead_letter(original, error)
     delay = min(waited, timeout - waited, _UNLOADABLE_DELAY_S_MAX)
-    return Retry(waiting, max(delay, _UNLOADABLE_DELAY_S_MIN))
+    return Retry(_with_note(original, since), max(delay, _UNLOADABLE_DELAY_S_MIN))
+
+
+def _with_note(value: object, since: float) -> object:
+    if isinstance(value, Undecodable):  # We can change only the name of its codec.
+        return Undecodable(f"{value.codec}{NOTE}{since!r}", value.data)
+    return {**value, _UNLOADABLE_SINCE: since} if isinstance(value, dict) else value
+
+
+def _without_note(value: object) -> tuple[object, float | None]:
+    """Undo `_with_note`. The time is None if the value has no note."""
+    if isinstance(value, Undecodable):
+        name, _, note = value.codec.partition(NOTE)
+        with suppress(ValueError):
+            return Undecodable(name, value.data), float(note)
+    elif isinstance(value, dict):
+        fields = dict(value)
+        since = as_number(fields.pop(_UNLOADABLE_SINCE, None))
+        return fields, since
+    return value, None

@@ -23,7 +23,7 @@ def successor(dead: DeadTask, now: float, codec: Codec | None) -> NewTask:
     """
     try:
         job = from_json(dead.context)
-        fresh = Job(job.task, job.args, job.kwargs, now, retry_of=dead.task_id, key=job.key)
+        fresh = Job(job.task, job.args, job.kwargs, now, retry_of=str(dead.task_id), key=job.key)
         value = to_json(fresh)
         if codec is not None:
             encode_value(codec, value)  # One value that is refused must not stop a whole batch.

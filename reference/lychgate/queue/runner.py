@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import threading
+import traceback
 from collections.abc import Callable, Coroutine
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, nullcontext, suppress
 from contextvars import Context
 from dataclasses import dataclass
 from typing import Any
@@ -25,6 +27,8 @@ from lychgate.stats import Stats
 
 Hook = Callable[[Current], AbstractContextManager[object]]
 """A hook returns a context manager, inside which the task runs."""
+
+_RESUMABLE = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
 
 Abort = Callable[[BaseException], None]
 """Such a function ends the worker with an error of its own, and gives its tasks back uncounted."""
@@ -64,7 +68,7 @@ class Runner:
             spec = self._registry.named(job.task)
         except Unloadable as error:
             timeout = self._limits.unloadable_timeout
-            outcome = outcomes.after_failed_load(claim, error, timeout, self._clock.now())
+            outcome = outcomes.after_failed_load(claim.value, error, timeout, self._clock.now())
             log.warning("Task %s cannot be loaded: %s.", claim.task_id, error)
             may_wait = isinstance(outcome, Retry)
             self._stats.count("queue_left_to_others" if may_wait else "queue_unloadable")
@@ -79,6 +83,8 @@ class Runner:
         try:
             Context().run(self._call, run, run_coroutine, abort)
         except BaseException as error:
+            if isinstance(error, RuntimeError) and _is_refused_at_exit(error):
+                abort(error)
             return error
         seconds = self._clock.elapsed() - began
         log.info("Task %s (%s) ran in %.3f s.", run.claim.task_id, run.job.task, seconds)
@@ -115,6 +121,11 @@ class Runner:
         return outcome
 
 
+def _is_refused_at_exit(error: RuntimeError) -> bool:
+    """Return True if Python has refused to start a thread, because the main thread has ended."""
+    return not threading.main_thread().is_alive() and "interpreter shutdown" in str(error.args)
+
+
 def drop_frames(error: BaseException | None) -> None:
     """Free the variables of a task that has failed, such as a file that it has locked.
 
@@ -122,6 +133,10 @@ def drop_frames(error: BaseException | None) -> None:
     collector would end, and a log handler may keep its first entry.
     """
     for linked in linked_errors(error):
+        for frame, _ in traceback.walk_tb(linked.__traceback__):
+            if not frame.f_code.co_flags & _RESUMABLE:  # `clear` would end a suspended coroutine.
+                with suppress(RuntimeError):  # The frame is still running.
+                    frame.clear()
         if linked.__traceback__ is not None:
             linked.__traceback__.tb_next = None
         BaseException.with_traceback(linked, None)  # This works for a frozen dataclass too.

@@ -21,6 +21,7 @@ import sys
 from collections.abc import Callable, Mapping
 from contextvars import ContextVar
 from dataclasses import dataclass
+from importlib.machinery import ModuleSpec
 from types import MappingProxyType
 from typing import Any, ClassVar, TypeVar, overload
 
@@ -41,7 +42,7 @@ class TaskSpec:
     call: Callable[..., object]
     policy: RetryPolicy
     origin: str
-    module: object  # This is the `__spec__` of the declaring module, which a reload replaces.
+    module: ModuleSpec | None  # A reload of the declaring module makes a new one.
     signature: inspect.Signature
     time_limit: float | None
 
@@ -153,7 +154,7 @@ class Registry:
         call = _instantiate(target) if isinstance(target, type) else target
         spec = TaskSpec(stored, call, policy, origin, module, signature, time_limit)
         known = self._by_name.get(stored, spec)
-        is_reload = known.origin == origin and known.module is not module
+        is_reload = known.origin == origin and _is_reload(known.module, module)
         if known != spec and not is_reload:
             raise ConfigError(
                 f"two tasks are named {stored!r}: {known.origin} and {origin}; give one of them "
@@ -174,6 +175,10 @@ class Registry:
             return self._by_target[target]
         except (KeyError, TypeError):
             raise ConfigError(f"{target!r} is not a task; decorate it with @task") from None
+
+
+def _is_reload(old: ModuleSpec | None, new: ModuleSpec | None) -> bool:
+    return old is not None and new is not None and old is not new and old.origin == new.origin
 
 
 def _instantiate(cls: type[Task]) -> Callable[..., object]:

@@ -117,6 +117,8 @@ def shown(text: str) -> str:
 
 def stored_id(task_id: str) -> str:
     """Return an id in its stored form. Raises Refused."""
+    if isinstance(task_id, StandInId):
+        return task_id.key
     if len(check_id(task_id).encode("utf-8", "surrogatepass")) > ID_BYTES_MAX:
         raise Refused(f"a task id has at most {ID_BYTES_MAX} bytes of UTF-8; use a shorter one")
     return stored(task_id)
@@ -208,7 +210,7 @@ def dead_task(codec: Codec, row: Row) -> DeadTask:
     """Return the dead task in a row of `Statements.dead`."""
     key, kind, attempts, data, name, failure, message, failed_at, enqueued, traceback = row
     return DeadTask(
-        task_id=shown(key),
+        task_id=id_of_row(key),
         task_class=shown(kind),
         attempts=attempts,
         context=decode_value(codec, name, as_bytes(data)),

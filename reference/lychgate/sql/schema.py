@@ -32,7 +32,7 @@ CREATE TABLE lychgate_workers (
   lease double precision NOT NULL
 );
 CREATE TABLE lychgate_tasks (
-  id {text} PRIMARY KEY,
+  id {text} NOT NULL PRIMARY KEY,
   task_key {text},
   publish_at double precision,
   due_at double precision NOT NULL,

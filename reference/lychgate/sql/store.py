@@ -30,7 +30,6 @@ from lychgate.sql.pool import Lane, Pool
 from lychgate.sql.rows import (
     Clocks,
     NewRow,
-    StandInId,
     TaskRow,
     as_bytes,
     dead_row,
@@ -162,7 +161,8 @@ class SqlStore:
             case GiveBack(value):
                 return partial(self._sql.give_back, fence=fence, payload=encoded(codec, value))
             case DeadLetter(value, error, task_class, attempts):
-                row = dead_row(codec, stored_id(claim.task_id), value, error, task_class, attempts)
+                key = stored_id(str(claim.task_id))  # This makes a `StandInId` the real id.
+                row = dead_row(codec, key, value, error, task_class, attempts)
                 return partial(self._sql.dead_letter, fence=fence, row=row)
 
     def _as_claim(self, slot: Slot, rows: list[TaskRow]) -> Claim | None:
@@ -228,9 +228,7 @@ class SqlStore:
 
 
 def _fence(claim: Claim) -> Fence:
-    task_id = claim.task_id
-    key = task_id.key if isinstance(task_id, StandInId) else stored_id(task_id)
-    return Fence(key, claim.slot.worker_id, claim.token)
+    return Fence(stored_id(claim.task_id), claim.slot.worker_id, claim.token)
 
 
 def _receipt(task: NewTask, rows: Sequence[Any]) -> Receipt:
