@@ -60,7 +60,12 @@ def forced_by(disk: Recorder, model: str) -> set[int]:
             continue
         own: list[int] = []
         for op in disk.log[: sync.index]:
-            if isinstance(op, (UnitWrite, SizeSet)):
+            if isinstance(op, (UnitWrite, SizeSet)) and sync.span is not None:
+                # A synchronous write covers its own units, and the sizes that make them visible.
+                start = op.unit * disk.unit if isinstance(op, UnitWrite) else op.before
+                end = start + disk.unit if isinstance(op, UnitWrite) else op.size
+                mine = op.inode == sync.inode and start < sync.span.stop and sync.span.start < end
+            elif isinstance(op, (UnitWrite, SizeSet)):
                 mine = sync.scope is Scope.FILE and op.inode == sync.inode
             elif isinstance(op, (EntryAdd, EntryDrop, Rename)):
                 mine = sync.scope is Scope.DIR and op.parent == sync.inode

@@ -1,4 +1,4 @@
-"""A proof that the guarantees of DeadLetter.tla hold for any number of workers, threads and tasks.
+"""A proof that DeadLetter.tla is safe for any number of workers, threads and tasks.
 
 This file says in first-order logic what DeadLetter.tla says in TLA+, action by action and with the
 same names. Workers, callers, tasks and files are sorts of any size, and a set is a predicate. Z3
@@ -241,7 +241,7 @@ class Design:
             "Write": self._step(
                 "Write",
                 live=with_line(NOW.live),
-                disk=_disk_or_changed(tear, with_line),
+                disk=_disk_or_changed(tear, with_line, lambda it: tear(with_line(it))),
                 deleted=lambda it: And(NOW.deleted(it), Not(_is_added(it))),
             ),
             "Fsync": self._step(
@@ -338,16 +338,38 @@ class Design:
 
     def guarantees(self, s: State) -> dict[str, Term]:
         is_returning = And(s.todo(p) == self._number(("Unlock",)), s.drops(p))
-        is_owed = And(Not(s.deleted(t)), s.wal(t) == Place.released)
+        has_left_wal = And(Not(s.deleted(t)), s.wal(t) == Place.released)
         return {
             "OneAtATime": ForAll(
                 [p, q], Implies(And(self._inside(s, p), self._inside(s, q)), p == q)
             ),
-            "NoLoss": ForAll([t], Implies(is_owed, _is_durable(s, t))),
+            "NoLoss": ForAll([t], Implies(has_left_wal, _is_durable(s, t))),
             "RemovalStays": ForAll(
                 [p, f],
                 Implies(And(is_returning, _may_be_left(s, f)), Not(contains(f, s.subject(p)))),
             ),
+        }
+
+    def step_guarantees(self, s: State, after: State) -> dict[str, Term]:
+        """Return the guarantees that compare a state with the next one."""
+
+        def is_kept(state: State) -> Term:
+            is_in_log = Or(Place.is_log_of(state.wal(t)), state.wal(t) == Place.orphaned)
+            return Or(is_in_log, _is_durable(state, t), state.deleted(t))
+
+        def is_gone(state: State) -> Term:
+            may_be_seen = Or(_may_be_left(state, f), f == state.live)
+            return ForAll([f], Implies(may_be_seen, Not(contains(f, t))))
+
+        is_written = Exists([p], And(self._at(s, p, "Write"), s.adds(p), s.subject(p) == t))
+        owner_lives = And(Place.is_log_of(s.wal(t)), after.up(Place.owner(s.wal(t))))
+        stays_put = Or(after.wal(t) == s.wal(t), after.wal(t) == Place.released)
+        return {
+            "TasksAreKept": ForAll([t], Implies(is_kept(s), is_kept(after))),
+            "RemovedStaysAway": ForAll(
+                [t], Implies(And(is_gone(s), Not(is_written)), is_gone(after))
+            ),
+            "TasksStayPut": ForAll([t], Implies(owner_lives, stays_put)),
         }
 
     def invariant(self, s: State) -> dict[str, Term]:
@@ -419,7 +441,8 @@ class Design:
         before = And(*self.invariant(NOW).values())
         yield "Init", TRUE, self.invariant(self.initial())
         for name, action in self.actions().items():
-            yield name, And(before, action.guard), self.invariant(action.after)
+            conclusions = self.invariant(action.after) | self.step_guarantees(NOW, action.after)
+            yield name, And(before, action.guard), conclusions
         yield "Guarantees", before, self.guarantees(NOW)
 
 

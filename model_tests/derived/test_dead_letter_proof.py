@@ -1,11 +1,11 @@
-"""Z3 proves the guarantees of DeadLetter.tla, and TLC's graph checks the translation for Z3."""
+"""Z3 proves the guarantees of DeadLetter.tla, and TLC checks the translation for Z3."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import fields
-from itertools import chain, combinations, product
+from itertools import chain, combinations, pairwise, product
 from typing import Any
 
 import pytest
@@ -14,6 +14,9 @@ import z3
 from derived import dead_letter_proof as proof
 from derived.dead_letter_proof import NOW, PROGRAMS, Design, State, Term, verdict
 from harness import graph
+from lychgate_tools.check.spec_dir import own_spec
+from lychgate_tools.tlc import cfg, toolchain
+from lychgate_tools.tlc.runner import Runner, TlcTask
 
 
 def test_the_guarantees_hold_for_any_number_of_workers_threads_and_tasks() -> None:
@@ -134,13 +137,24 @@ def _subsets(elements: list[str]) -> list[frozenset[str]]:
     return list(map(frozenset, chain.from_iterable(combinations(elements, n) for n in sizes)))
 
 
+def _primed(declared: Any) -> Any:
+    """Return a new variable of Z3 that stands for this one in the next state."""
+    if z3.is_func_decl(declared):
+        return z3.Function(f"{declared.name()}_next", declared.domain(0), declared.range())
+    return z3.Const(f"{declared}_next", declared.sort())
+
+
+NEXT = State(**{it.name: _primed(getattr(NOW, it.name)) for it in fields(State)})
+Values = Mapping[str, Any]
+"""This maps each variable of DeadLetter.tla to its value in one of TLC's states."""
+
+
 class Instance:
     """The terms of the proof, evaluated in the states of one TLC model."""
 
-    def __init__(self, name: str) -> None:
-        self.graph = graph.load(*graph.source_of(name))
-        self.design = Design(PROGRAMS)
-        callers, tasks = (sorted(self._value(self.graph.initial[0], it)) for it in ("todo", "wal"))
+    def __init__(self, design: Design, any_state: Values) -> None:
+        self._design = design
+        callers, tasks = sorted(any_state["todo"]), sorted(any_state["wal"])
         self._names: dict[str, Any] = {
             **_FIXED,
             "Caller": callers,
@@ -149,32 +163,27 @@ class Instance:
             "File": list(product(_subsets(tasks), (False, True))),
             "Chosen": [subset.__contains__ for subset in _subsets(tasks)],
         }
-        self._now = self.function(_state_source(NOW))
-        self._actions = {it: self._outcomes(*terms) for it, terms in self.design.actions().items()}
-
-    def _value(self, state: int, variable: str) -> Any:
-        return self.graph.value(state, variable)
 
     def function(self, source: str) -> Callable[[], Any]:
         """Return a function that evaluates an expression in the state that was entered last."""
         code = compile(source, "<a term of the proof>", "eval")
         return lambda: eval(code, self._names)
 
-    def _outcomes(self, guard: Term, after: State) -> Callable[[], Any]:
+    def outcomes(self, guard: Term, after: State) -> Callable[[], Any]:
+        """Return a function that gives the states to which an action may lead."""
         condition, state = _source(guard), _state_source(after)
         names = set(re.findall(r"\w+", f"{condition} {state}"))
         loops = " ".join(f"for {it} in {sort}" for it, sort in _PARAMETERS.items() if it in names)
         return self.function(f"{{{state} {loops} if {condition}}}")
 
-    def enter(self, state: int) -> tuple[object, ...]:
-        """Let NOW be a state of TLC's graph, and return the tuple of its variables."""
+    def enter(self, value: Values, suffix: str = "") -> None:
+        """Let NOW be one of TLC's states. With the suffix "_next", let NEXT be that state."""
 
         def pair(file: Mapping[str, Any]) -> tuple[frozenset[str], bool]:
             return file["recs"], file["torn"]
 
-        value = {name: self._value(state, name) for name in self.graph.variables}
         jobs, any_task = value["job"], self._names["Task"][0]
-        self._names.update(
+        variables = dict(
             {name: value[name].__contains__ for name in ("flock", "up", "deleted")},
             wal=value["wal"].__getitem__,
             live=pair(value["live"]),
@@ -184,16 +193,12 @@ class Instance:
             copy=pair(value["copy"]["file"]),
             synced=value["copy"]["synced"],
             dirty=value["dirty"],
-            todo={it: self.design.todos.index(value["todo"][it]) for it in jobs}.__getitem__,
+            todo={it: self._design.todos.index(value["todo"][it]) for it in jobs}.__getitem__,
             adds=lambda it: bool(jobs[it]["add"]),
             drops=lambda it: bool(jobs[it]["drop"]),
             subject=lambda it: min(jobs[it]["add"] | jobs[it]["drop"], default=any_task),
         )
-        return tuple(self._now())
-
-    def steps(self) -> set[tuple[str, object]]:
-        """Return each action that the proof allows now, with the state that follows."""
-        return {(name, state) for name, outcomes in self._actions.items() for state in outcomes()}
+        self._names.update({name + suffix: it for name, it in variables.items()})
 
 
 @pytest.mark.parametrize(
@@ -206,12 +211,66 @@ class Instance:
 )
 def test_the_proof_is_about_the_graph_that_tlc_finds(model: str) -> None:
     """The models have two threads, two workers and two tasks. Neither side may have more steps."""
-    instance = Instance(model)
-    states = [instance.enter(number) for number in range(len(instance.graph.states))]
+    found, design = graph.load(*graph.source_of(model)), Design(PROGRAMS)
+    values = [
+        {name: found.value(number, name) for name in found.variables}
+        for number in range(len(found.states))
+    ]
+    instance = Instance(design, values[0])
+    now, states = instance.function(_state_source(NOW)), []
+    for value in values:
+        instance.enter(value)
+        states.append(now())
     assert len(set(states)) == len(states), "the translation must tell all states apart"
     assert all(instance.function(_source(axiom))() for axiom in proof.FILE_AXIOMS)
-    initial = instance.function(_state_source(instance.design.initial()))()
-    assert [states[number] for number in instance.graph.initial] == [initial]
-    for number, edges in enumerate(instance.graph.edges):
-        instance.enter(number)
-        assert instance.steps() == {(action, states[target]) for action, target in edges}
+    initial = instance.function(_state_source(design.initial()))()
+    assert [states[number] for number in found.initial] == [initial]
+    actions = {name: instance.outcomes(*terms) for name, terms in design.actions().items()}
+    for value, edges in zip(values, found.edges, strict=True):
+        instance.enter(value)
+        steps = {(name, state) for name, outcomes in actions.items() for state in outcomes()}
+        assert steps == {(action, states[target]) for action, target in edges}
+
+
+PROVED = [*Design(PROGRAMS).guarantees(NOW), *Design(PROGRAMS).step_guarantees(NOW, NEXT)]
+BROKEN = {
+    name: [
+        model.name
+        for model in own_spec().models()
+        if model.module == "DeadLetterBroken" and model.expect == f"violates {name}"
+    ]
+    for name in PROVED
+}
+"""These are the broken designs that violate each guarantee. The first one runs by default."""
+
+
+def test_every_guarantee_of_the_main_model_is_proved_and_has_a_broken_design() -> None:
+    checked = cfg.parse(own_spec().model("DeadLetter").config).checked
+    assert {name for name in PROVED if BROKEN[name]} == set(checked) - {"TypeOK"}
+
+
+@pytest.mark.parametrize(
+    ("guarantee", "name"),
+    [
+        pytest.param(guarantee, name, marks=[pytest.mark.slow] if number else [])
+        for guarantee, names in BROKEN.items()
+        for number, name in enumerate(names)
+    ],
+)
+def test_a_guarantee_of_the_proof_fails_exactly_where_tlc_says(guarantee: str, name: str) -> None:
+    """TLC ends a counterexample at the first state, or the first step, that violates it."""
+    model = own_spec().model(name)
+    with Runner(toolchain.find()) as runner:
+        said = runner.run(TlcTask(model.modules(), model.module, model.config)).verdict
+    assert said.violated == guarantee
+    states: list[Values] = [state.values for state in said.trace]
+    # A guarantee reads only the steps that callers have left, so these can serve as the programs.
+    design = Design({str(todo): todo for state in states for todo in state["todo"].values()})
+    terms = design.guarantees(NEXT) | design.step_guarantees(NOW, NEXT)
+    instance = Instance(design, states[0])
+    holds, values = instance.function(_source(terms[guarantee])), []
+    for before, after in pairwise([states[0], *states]):
+        instance.enter(before)
+        instance.enter(after, "_next")
+        values.append(holds())
+    assert values == [True] * (len(states) - 1) + [False]

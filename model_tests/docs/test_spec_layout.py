@@ -98,6 +98,24 @@ def test_each_checked_property_is_a_theorem() -> None:
     assert not missing, "add these to a THEOREM line of their module"
 
 
+def test_a_model_that_holds_checks_what_the_others_of_its_module_check() -> None:
+    """A bug escapes if one model reaches it, and only another one has the property against it.
+
+    A model may leave out a property that its comment names, and those that need fairness.
+    """
+    configs = {model: cfg.parse(model.config) for model in MODELS if model.holds}
+    missing = {
+        (model.name, name)
+        for model, own in configs.items()
+        for other, theirs in configs.items()
+        if other.module == model.module
+        if "Fair" in own.behaviour or "Fair" not in theirs.behaviour
+        for name in theirs.checked
+        if name not in own.checked and name not in model.about
+    }
+    assert not missing
+
+
 def test_no_identifier_is_a_joined_string() -> None:
     """A joined string cannot contain a model value, which rules out symmetry. Use `Id` instead."""
     joined = re.compile(r'"\s*\\o\b|\\o\s*"')

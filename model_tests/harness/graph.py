@@ -23,7 +23,7 @@ from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
 
-from lychgate_tools.check.spec_dir import in_words, own_spec
+from lychgate_tools.check.spec_dir import own_spec
 from lychgate_tools.tlc import cfg, toolchain
 from lychgate_tools.tlc.runner import Runner, TlcTask
 from lychgate_tools.tlc.values import Value, mapping, parse, render
@@ -81,7 +81,9 @@ def load(root: str, config: str, signatures: Signatures | None = None) -> Graph:
     With `signatures`, the action of an edge is its name, a space, and the tuple of its arguments
     as a TLA+ value. Raise `UserError` if the graph has an edge that fits no signature.
     """
-    modules = in_words(own_spec().modules())
+    modules = own_spec().modules()
+    # This writes each identifier as one word, and changes no state and no step (see Words.tla).
+    modules["Identifiers"] = modules["Words"].replace("Words", "Identifiers", 1)
     if signatures:
         modules[_LABELLED] = _labelling_module(root, signatures)
         root, config = _LABELLED, f"{config}\nACTION_CONSTRAINT PrintArguments\n"

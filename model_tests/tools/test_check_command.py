@@ -56,7 +56,13 @@ def test_a_new_configuration_is_a_model(tmp_path: Path, capsys: pytest.CaptureFi
     [
         ("TinyNew", tiny.config("holds", "Spec", ""), "checks nothing"),
         ("TinyNew", tiny.config("holds", "Spec", "\\* INVARIANT Mutex"), "checks nothing"),
+        ("TinyNew", tiny.config("holds", "Spec", "(* (* *) INVARIANT Mutex *)"), "checks nothing"),
         ("TinyNew", "SPECIFICATION Spec INVARIANT Mutex", "does not say what TLC must find"),
+        (
+            "TinyNew",
+            tiny.config("holds. It never reaches the condition of Ends", "Spec", "INVARIANT Mutex"),
+            "names Ends, which it does not check",
+        ),
         ("New", tiny.config("holds", "Spec", "INVARIANT Mutex"), "belongs to no module"),
         ("below/Tiny", tiny.config("holds", "Spec", "INVARIANT Mutex"), "have the same name"),
     ],
@@ -70,6 +76,16 @@ def test_a_configuration_that_is_no_model_is_refused(
     code, _, err = _lychgate(capsys, "check", "--spec", str(spec))
     assert code == ExitCode.SHORT
     assert f"{name}.cfg" in err and complaint in err
+
+
+def test_a_state_predicate_is_refused_as_a_property(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """TLC would check it in the first state only, and so miss the violation."""
+    spec = tiny.write(tmp_path / "spec")
+    (spec / "Tiny.cfg").write_text(tiny.config("holds", "BadSpec", "PROPERTY Mutex"))
+    code, out, _ = _lychgate(capsys, "check", "--spec", str(spec), "Tiny")
+    assert code == ExitCode.SHORT and "Make it an INVARIANT" in out
 
 
 def test_a_stale_copy_of_a_module_gets_no_verdict(
@@ -101,13 +117,17 @@ def test_the_verdict_names_its_subject_and_what_was_left_out(
     (spec / "TinyLazy.cfg").unlink()
     large = (spec / "TinyBarged.cfg").read_text().replace("This model", "This large model")
     (spec / "TinyBarged.cfg").write_text(large)
+    (spec / "Mine.tla").write_text("This is not a module.")
     monkeypatch.chdir(tmp_path)
     code, out, _ = _lychgate(capsys, "check")
     assert code == ExitCode.OK
     summary, subject, left_out = out.splitlines()[-3:]
     assert summary.startswith("1 model, 7 distinct states")
     assert re.search(rf"TLC \d.* in {re.escape(str(spec))}\.", subject)
-    assert left_out == "Left out: 1 large model (lychgate check --large)."
+    assert left_out == (
+        "Left out: 1 large model (lychgate check --large), "
+        "and the modules that no model reads (Mine)."
+    )
     _, out, _ = _lychgate(capsys, "check", "--large")
     assert "TinyBarged" in out and out.splitlines()[-1] == (
         "Left out: 1 other model (lychgate check --list), "

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from lychgate_tools.check.spec_dir import Spec, locate, own_spec
+from lychgate_tools.check.spec_dir import Spec, nearby_spec, own_spec
 from lychgate_tools.ui import UserError
 
 
@@ -26,13 +26,15 @@ def test_the_current_directory_decides(
 ) -> None:
     (copy.parent / standing_in).mkdir(parents=True, exist_ok=True)
     monkeypatch.chdir(copy.parent / standing_in)
-    assert locate().root == copy.parent / taken
+    assert nearby_spec() == Spec(copy.parent / taken)
 
 
 def test_a_copy_may_have_any_name(copy: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     mine = copy.rename(copy.with_name("mine"))
     monkeypatch.chdir(mine)
-    assert locate().root == mine
+    assert nearby_spec() == Spec(mine)
+    monkeypatch.chdir(mine.parent)
+    assert nearby_spec() == Spec(mine.parent)
 
 
 def test_the_files_of_other_programs_are_not_a_specification(
@@ -42,7 +44,7 @@ def test_the_files_of_other_programs_are_not_a_specification(
     (tmp_path / "spec" / "user_spec.rb").touch()
     (tmp_path / "setup.cfg").write_text("[metadata]\n")
     monkeypatch.chdir(tmp_path)
-    assert locate() == own_spec()
+    assert nearby_spec() is None
 
 
 @pytest.mark.parametrize("name", ["Wal.tla", "Wal.cfg"])
@@ -51,8 +53,16 @@ def test_a_single_file_is_not_passed_over(
 ) -> None:
     shutil.copy(own_spec().root / "wal" / name, tmp_path)
     monkeypatch.chdir(tmp_path)
+    assert nearby_spec() == Spec(tmp_path)
     with pytest.raises(UserError, match="has no model named|belongs to no module"):
-        locate().model("Wal")
+        Spec(tmp_path).model("Wal")
+
+
+def test_the_files_of_other_programs_are_not_models(copy: Path) -> None:
+    (copy / "setup.cfg").write_text("[metadata]\n")
+    shutil.copytree(copy / "wal", copy / "venv" / "lib" / "wal")
+    (copy / "venv" / "pyvenv.cfg").touch()
+    assert Spec(copy).configs().keys() == own_spec().configs().keys()
 
 
 def test_the_first_comment_describes_the_model(tmp_path: Path) -> None:

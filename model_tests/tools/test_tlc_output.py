@@ -40,7 +40,7 @@ def verdict(text: str, code: int = 0, stderr: str = "", temporal: str = "") -> T
 def test_a_pass_and_its_numbers() -> None:
     got = verdict(COMPLETED + STATS + DEPTH)
     assert got.said == "ok"
-    assert (got.generated, got.distinct, got.depth) == (14, 10, 7)
+    assert got.distinct == 10
 
 
 @pytest.mark.parametrize(

@@ -32,6 +32,9 @@ CONSTANTS
   ReasonMax,          \* the bytes of the longest reason (L8)
   Payloads, Reasons   \* the sizes that callers try
 
+ASSUME /\ {SegBytes, SegMax, ItemsMax, ItemBytes, ClaimBytes, RetryBytes, AckBytes} \subseteq Nat
+       /\ {SpareBytes, ReasonMax} \cup Payloads \subseteq Nat /\ Reasons \subseteq 0..ReasonMax
+
 VARIABLES
   items,   \* the items in their order: [size, st, reason]
   log,     \* <<segments, bytes in the last one>> of the active generation
@@ -156,7 +159,7 @@ QuarantineStays ==
 CompactsLast ==
   [][log' = Place(log, bytes' - bytes) \/ ~Direct(bytes' - Total(Sizes(items)))]_vars
 
-THEOREM Reasons \subseteq 0..ReasonMax /\ Spec =>
+THEOREM Spec =>
           [](TypeOK /\ Counted /\ NeverStuck /\ StaysAdmitted /\ DiskBound /\ Progress
              /\ TakesWhatFits)
 THEOREM Spec => QuarantineStays /\ CompactsLast

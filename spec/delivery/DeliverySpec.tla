@@ -30,6 +30,9 @@ CONSTANTS Items,      \* 1..n, in the order of their numbers
           Lease, Delay, Latest,   \* the lengths of a lease and a delay, and the last time
           AttemptMax, JumpMax
 
+ASSUME /\ Items = 1..Cardinality(Items) /\ "" \notin Reasons /\ Lease \in 1..Latest
+       /\ {Delay, AttemptMax, JumpMax} \subseteq Nat
+
 VARIABLES now, jumpsLeft,
           poisoned,
           item,   \* per number: [st, attempt, until, length, reason]
@@ -101,7 +104,10 @@ Spec == Init /\ [][Next]_vars
 
 -----------------------------------------------------------------------------
 TypeOK == /\ now \in 0..Latest /\ jumpsLeft \in 0..JumpMax /\ next \in 1..(Cardinality(Items) + 1)
-          /\ \A s \in Items : item[s].attempt \in 0..AttemptMax
+          /\ poisoned \in BOOLEAN /\ holds \in [Consumers -> SUBSET (Items \X (1..AttemptMax))]
+          /\ item \in [Items -> [st : {"absent", "pending", "claimed", "acked", "quarantined"},
+                                 attempt : 0..AttemptMax, until : Nat, length : {0, Lease, Delay},
+                                 reason : Reasons \cup {""}]]
 
 \* A consumer that showed its receipt has not ended an item that was claimed again.
 Fenced == \A s \in Items : ended[s] # << >> => ended[s][1] = ended[s][2]

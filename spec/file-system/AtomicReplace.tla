@@ -21,6 +21,8 @@ LateFsync   == <<"create", "write", "rename", "fsync", "fsync directory">>
 NoDirectory == <<"create", "write", "fsync", "rename">>
 InPlace     == <<"truncate", "write", "fsync">>
 
+ASSUME Program \in Seq({"create", "truncate", "write", "fsync", "rename", "fsync directory"})
+
 OldText == <<"old", "text">>
 NewText == <<"new", "text">>
 
@@ -40,6 +42,8 @@ OldFile == FsSyncDir(FsSync(FsAppend(FsCreate(FsEmpty, "f", "file"), "f", OldTex
 Init == fs = FsClose(OldFile, "f") /\ pc = 1
 Next == Create \/ Truncate \/ Write \/ Fsync \/ Rename \/ FsyncDir \/ Finished
 
+TypeOK == FsTypeOK(fs) /\ pc \in 1..(Len(Program) + 1)
+
 \* FsDurable is the set of all contents that a power cut may leave now.
 OldOrNew == FsDurable(fs, "file") \subseteq {OldText, NewText}
 DoneIsDone == pc > Len(Program) => FsDurable(fs, "file") = {NewText}
@@ -50,5 +54,5 @@ Parts == {part \in UNION {[1..n -> {"new", "text", "NUL"}] : n \in 0..2} :
 WrittenIsNotDurable == pc = 3 => FsDurable(fs, "new") = Parts
 
 THEOREM Init /\ [][Next]_<<fs, pc>> /\ Program = Right =>
-          [](OldOrNew /\ DoneIsDone /\ WrittenIsNotDurable)
+          [](TypeOK /\ OldOrNew /\ DoneIsDone /\ WrittenIsNotDurable)
 =============================================================================

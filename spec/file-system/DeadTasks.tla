@@ -17,6 +17,8 @@ EXTENDS Lock
 CONSTANT Store   \* At first the store is "new" (no file exists), "ready" (it has the record a),
                  \* "torn" (half a line follows a), or "gone" (the live file was deleted).
 
+ASSUME Store \in {"new", "ready", "torn", "gone"} /\ {"crashes", "remounts"} \subseteq DOMAIN Budget
+
 \* THE PROGRAMS.  A call skips the steps that turn out to have nothing to do.
 Publish   == <<"FsyncCopy", "SetFlag", "Rename", "FsyncDir", "CloseCopy">>
 Healing   == <<"CreateCopy", "OpenLive", "StatLive", "SetOwner", "ReadTail", "ReadLive", "Copy",
@@ -314,6 +316,7 @@ FlagIsSetLate ==
 \* The model DeadTasksBrokenRemountStale shows what happens otherwise.
 Trusted == Assumed /\ (StaleTails => Budget.remounts = 0)
 
+THEOREM DeadSpec => []TypeOK /\ WaitsForSomebody
 THEOREM Trusted /\ DeadSpec => [](AcknowledgedSurvives /\ AbsentStaysAbsent /\ NoGhostWrite)
 THEOREM Trusted /\ DeadSpec => []ListingIsComplete /\ EarlierIntact /\ FlagIsSetLate
 THEOREM Trusted /\ DeadSpec => [](MutualExclusion /\ HolderKeepsLock /\ NothingLeaks)

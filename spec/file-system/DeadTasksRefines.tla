@@ -79,7 +79,7 @@ THEOREM Trusted /\ BothInit /\ [][BothNext]_<<vars, brief, faulted>> => []DeadLe
 
 -----------------------------------------------------------------------------
 \* These are the calls that the models make.  A worker that was killed must open the store again.
-Again == Changes \cup {Prepare}
+Again == {Adds("b"), Removes("a"), Prepare}
 PlanOneThread == <<{Prepare}, {Adds("a"), Prepare}, Again, Again>>
 PlanTwoThreads == <<{Prepare}, {Adds("a"), Prepare}, {Removes("a"), Prepare}>>
 

@@ -56,6 +56,10 @@ CONSTANTS
   OpenMax, CompactMax, CloseMax, KillMax, CrashMax, FailMax, HurtMax,
   Hurts      \* the kinds of damage that another program may do to the files
 
+ASSUME /\ {SeqMax, Room, SegMax} \subseteq Nat \ {0}
+       /\ {OpenMax, CompactMax, CloseMax, KillMax, CrashMax, FailMax, HurtMax} \subseteq Nat
+       /\ Hurts \subseteq {"tail", "middle", "manifest", "record", "segment", "all"}
+
 VARIABLES
   fs,    \* the file system
   pc,    \* the next step; a prefix such as "man." names the program that it belongs to

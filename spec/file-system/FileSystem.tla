@@ -24,8 +24,7 @@
 (*                                                                         *)
 (* The module leaves out several directories, modes, owners, symbolic      *)
 (* links, damaged media, and bytes of other files that appear when a file  *)
-(* grows.  It also leaves out a truncation that stops half way.  Our       *)
-(* protocols cut off only one or two cells, so that would add no new case. *)
+(* grows.                                                                  *)
 (***************************************************************************)
 EXTENDS Integers, Sequences, FiniteSets
 LOCAL INSTANCE TLC
@@ -105,12 +104,15 @@ WriteImages(m, z, o, xs) ==
                                             ELSE {{}, 1..top(n)}}
   IN  {m} \cup UNION {{Image(Overlay(blocks, o, xs, ks), n) : ks \in cells(n)} : n \in sizes}
 
-\* A truncation changes the size and clears the cells after it.  Either may arrive alone.
+\* A truncation changes the size and clears the cells after it.  Either may arrive alone, and with
+\* TornWrites so may the clearing of each cell.
 TruncateImages(m, n) ==
   LET blocks == m[1] \o m[2]
-      zeroed == [j \in 1..Len(m[1]) |-> IF j <= n THEN m[1][j] ELSE Nul]
-  IN  {m, Image(blocks, n), Image(SubSeq(blocks, 1, Min(n, Len(blocks))), n)}
-      \cup (IF NulTails THEN {Image(zeroed, Len(m[1]))} ELSE {})
+      cut == (n + 1)..Len(blocks)
+      cleared(ks) == [j \in 1..Len(blocks) |-> IF j \in ks THEN Nul ELSE blocks[j]]
+      sizes == IF NulTails THEN {n, Len(m[1])} ELSE {n}
+  IN  {m} \cup {Image(cleared(ks), size) : ks \in IF TornWrites THEN SUBSET cut ELSE {{}, cut},
+                                           size \in sizes}
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
@@ -183,10 +185,13 @@ FsCreate(fs, d, n) ==
 FsUnlink(fs, n) == Collect(Relink(fs, LAMBDA dir : [dir EXCEPT ![n] = 0]))
 
 \* Without AtomicRename, the three parts of a rename reach the disk independently: the removal of
-\* the target, the new entry, and the removal of the source.
+\* the target, the new entry, and the removal of the source.  A rename removes only the entry of its
+\* own inode, so an earlier file of the old name may come back next to the renamed one.
 FsRename(fs, old, new) ==
   LET i == fs.dir[old]
-      moved == Relink(fs, LAMBDA dir : [dir EXCEPT ![old] = 0, ![new] = i])
+      relinked == Relink(fs, LAMBDA dir : [dir EXCEPT ![old] = 0, ![new] = i])
+      earlier == {[d EXCEPT ![new] = i] : d \in {e \in fs.dirs : e[old] # i}}
+      moved == [relinked EXCEPT !.dirs = @ \cup earlier]
       parts == UNION {{[d EXCEPT ![new] = 0], [d EXCEPT ![new] = i], [d EXCEPT ![old] = 0],
                        [d EXCEPT ![old] = 0, ![new] = 0]} : d \in fs.dirs}
   IN  Collect(IF AtomicRename THEN moved ELSE [moved EXCEPT !.dirs = @ \cup parts])

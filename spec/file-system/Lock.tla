@@ -19,6 +19,10 @@ CONSTANTS
   Plan,      \* the n-th call is any <<kind, record>> in Plan[n], and any thread may make it
   Budget     \* how often each kind of fault may happen, and how often all together
 
+ASSUME /\ Workers # {} /\ Threads # {} /\ MaxTries \in Nat \ {0}
+       /\ {"faults", "kills", "fails", "forks", "meddles"} \subseteq DOMAIN Budget
+       /\ \A kind \in DOMAIN Budget : Budget[kind] \in Nat
+
 VARIABLES
   fs,         \* the file system of FileSystem.tla
   pc,         \* per thread: its next step, or "idle"
@@ -210,9 +214,19 @@ Next == \/ \E w \in Workers, t \in Threads :
 
 Fairness == /\ \A w \in Workers, t \in Threads : WF_vars(LockStep(w, t))
             /\ WF_vars(DropInherited)
-LockSpec == Init /\ [][Next]_vars /\ Fairness
+FairLockSpec == Init /\ [][Next]_vars /\ Fairness
 
 -----------------------------------------------------------------------------
+TypeOK ==
+  /\ FsTypeOK(fs) /\ inherited \subseteq Range(LockFds)
+  /\ pc \in [Workers -> [Threads -> STRING]]
+  /\ lock \in [Workers -> [Threads -> Range(LockFds) \cup {None}]]
+  /\ \A w \in Workers, t \in Threads :
+       /\ DOMAIN job[w][t] = DOMAIN NoJob /\ job[w][t].tries \in 0..(MaxTries - 1)
+       /\ job[w][t].outcome \in {"ok", "error", "timeout"}
+  /\ \A kind \in DOMAIN left : left[kind] \in Nat
+  /\ known \in [Records -> {"absent", "adding", "present", "removing"}]
+
 \* THE GUARANTEES.  Two calls never hold the lock together, in one worker or in two (D13, D15).
 MutualExclusion ==
   \A w, v \in Workers, t, u \in Threads : Holds(w, t) /\ Holds(v, u) => w = v /\ t = u
@@ -241,6 +255,7 @@ WaitsForSomebody ==
 CallEnds == \A w \in Workers, t \in Threads : pc[w][t] # "idle" ~> pc[w][t] = "idle"
 LockFreed == fs.lk # {} ~> fs.lk = {}
 
-THEOREM LockSpec => [](MutualExclusion /\ HolderKeepsLock /\ NothingLeaks /\ ErrorsHaveCauses)
-THEOREM LockSpec => WaitsForSomebody /\ CallEnds /\ LockFreed
+THEOREM FairLockSpec => []TypeOK
+THEOREM FairLockSpec => [](MutualExclusion /\ HolderKeepsLock /\ NothingLeaks /\ ErrorsHaveCauses)
+THEOREM FairLockSpec => WaitsForSomebody /\ CallEnds /\ LockFreed
 =============================================================================

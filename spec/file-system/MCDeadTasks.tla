@@ -27,7 +27,6 @@ PlanOrphan == <<{Adds("b")}, {Removes("c")}, {Removes("b")}>>
 PlanPair == <<{Adds("b")}, {Removes("a"), List}>>
 PlanThree == <<{Adds("b")}, {Removes("a")}, {Adds("c")}>>
 PlanAfterRemove == <<{Adds("b")}, {Removes("a")}, AnyCall>>
-PlanTiny == <<{Adds("b"), Removes("a"), Removes("b"), List}, {Adds("b")}>>
 
 \* No worker and no thread is special.
 Alike == Permutations(Workers) \cup Permutations(Threads)

@@ -1,7 +1,7 @@
 -------------------------------- MODULE Words --------------------------------
 (***************************************************************************)
-(* Traces and the tests that follow a state graph write an identifier as   *)
-(* one word: "a<" for <<"a", "<">>, and "g1s2" for <<"g", 1, "s", 2>>. To  *)
+(* The tests that follow a state graph write an identifier as one word,    *)
+(* such as "a<" for <<"a", "<">>, and "g1s2" for <<"g", 1, "s", 2>>.  To   *)
 (* do so, they use this module in place of Identifiers.tla, which changes  *)
 (* no state and no step.  Here, a part must be a string or a digit.        *)
 (***************************************************************************)

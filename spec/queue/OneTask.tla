@@ -10,6 +10,7 @@ CONSTANTS CrashesMax,   \* A task may die after this many crashes in a row.
           Modulus,      \* Attempts are counted modulo this number, which keeps the graph finite.
           Atomic,       \* This is FALSE on disk, where a task becomes dead in two steps.
           Loadable      \* This is FALSE if some worker may not know the code of the task.
+ASSUME {CrashesMax, Modulus} \subseteq Nat \ {0} /\ {Atomic, Loadable} \subseteq BOOLEAN
 VARIABLE life
 
 Unborn == [place       |-> "new",    \* "new", "waiting", "claimed" or "gone"
@@ -75,8 +76,13 @@ Next == \/ Put \/ BecomeDue \/ Claim \/ MarkAlone
         \/ AddDead \/ MoveDead \/ Revive \/ StayGone \/ AddUnloadable \/ MoveUnloadable
 Spec == Init /\ [][Next]_life
 ----------------------------------------------------------------------------------------------
+TypeOK == life \in [place : {"new", "waiting", "claimed", "gone"}, due : BOOLEAN,
+                    run : {"none", "running", "succeeded", "failed", "exhausted"},
+                    attempts : 0..(Modulus - 1), crashes : 0..(CrashesMax - 1), alone : BOOLEAN,
+                    holdsKey : BOOLEAN, interrupted : BOOLEAN, dead : {"no", "early", "yes"}]
+
 \* A task leaves the queue only after a run has succeeded, or to become a dead task.
 LeavesForAReason == [][life'.place = "gone" => RunIs("succeeded") \/ life'.dead = "yes"]_life
 
-THEOREM Spec => LeavesForAReason
+THEOREM Spec => []TypeOK /\ LeavesForAReason
 ==============================================================================================

@@ -67,8 +67,12 @@ Step == \/ \E kind \in Kinds : Claim(kind)
 Next == Step \/ Restart
 Spec == Init /\ [][Next]_vars
 ----------------------------------------------------------------------------------------------
+TypeOK == /\ task \in [at : {"idle", "running"}] \cup [at : {"ran", "sent"}, outcome : Outcomes]
+                      \cup [at : {"claimed"}, kind : Kinds, inLease : BOOLEAN]
+          /\ phase \in {"running", "stopping", "past grace", "given up"}
+
 \* The store forgets a task only after a run of that task has succeeded.
 DoneFollowsASuccess == [][task' = Sent("done") => task \in {Ran("done"), Sent("done")}]_vars
 
-THEOREM Spec => DoneFollowsASuccess
+THEOREM Spec => []TypeOK /\ DoneFollowsASuccess
 ==============================================================================================

@@ -17,8 +17,10 @@ CONSTANTS Workers, Threads, Tasks,
           CrashesMax,
           Revivals,     \* Operators may retry a dead task and its successors this often.
           Atomic,       \* This is TRUE for a database, and FALSE for the disk.
-          Troubles,     \* This is a subset of {"stop", "kill", "freeze", "answer", "power"}.
-          TroublesMax
+          Troubles, TroublesMax
+ASSUME /\ Keyed \cup Failing \cup Killers \subseteq Tasks /\ Atomic \in BOOLEAN
+       /\ {Retries, Revivals, TroublesMax} \subseteq Nat /\ CrashesMax \in Nat \ {0}
+       /\ Troubles \subseteq {"stop", "kill", "freeze", "answer", "power"}
 
 Slots       == Workers \X Threads       \* A slot is one thread of one worker.
 SlotsOf(w)  == {w} \X Threads
@@ -259,6 +261,15 @@ Next == \/ \E t \in Tasks : Put(t)
         \/ \E undone \in SUBSET Ids : PowerCut(undone)
 Spec == Init /\ [][Next]_vars
 ----------------------------------------------------------------------------------------------
+Rows == [place : {"new", "waiting", "claimed", "gone"}, due : BOOLEAN, holdsKey : BOOLEAN,
+         job : [attempts : Nat, crashes : Nat, alone : BOOLEAN], interrupted : BOOLEAN,
+         holder : SUBSET Slots, token : {0, 1}]
+TypeOK == /\ rows \in [Ids -> Rows] /\ fsynced \in [Ids -> Rows] /\ buried \in [Ids -> Nat]
+          /\ reviving \in [Ids -> {"no", "added", "durable"}] /\ lapsed \subseteq Workers
+          /\ mode \in [Workers -> {"down", "running", "stopping"}]
+          /\ \A s \in Slots : DOMAIN thread[s] = DOMAIN Idle /\ thread[s].row \in Rows
+          /\ troubles \in [Troubles -> 0..TroublesMax] /\ unserved \in BOOLEAN
+
 \* THE GUARANTEES.
 IdsOf(t)  == {t} \X (0..Revivals)
 BeginsRun(s) == ~IsAt(s, "run") /\ thread'[s].at = "run"
@@ -333,7 +344,7 @@ EachThreadLivesAsPromised ==
                       ELSE Thread(s)!Step \/ UNCHANGED Thread(s)!vars]_vars
 
 THEOREM Spec => /\ [](NothingIsLost /\ NothingIsHoarded /\ StopsAreFree /\ NeighboursSurvive)
-                /\ [](SuppressedIsServed /\ KeyIsUnique) /\ RepeatsHaveACause /\ RunsAreClaimed
+                /\ [](TypeOK /\ SuppressedIsServed /\ KeyIsUnique) /\ RepeatsHaveACause /\ RunsAreClaimed
                 /\ StopIsObeyed /\ [](AttemptsHaveACause /\ RetriesAreUsedUp)
 THEOREM Spec => EachThreadLivesAsPromised
 THEOREM Atomic /\ Spec => EachTaskLivesAsPromised

@@ -19,19 +19,24 @@ EXTENDS Integers, Sequences, FiniteSets
 CONSTANTS
   Workers,
   TwoThreaded,  \* These workers have two threads, and all others have one.
-  Tasks,      \* They are put in the order of their numbers, which begin with 1.
-  Keyed,      \* These tasks have a key, and it is the same for all.
-  Outcomes,   \* This is a subset of {"Done", "Retry", "GiveBack", "DeadLetter"}.
-  Features,   \* This is a subset of {"time", "update", "leave", "within", "retry dead"}.
-  Faults,     \* This is a subset of {"lost", "late", "freeze", "outage"}.
-  FaultMax,
-  TokenMax    \* The model ends where a task would be claimed more often.
+  Tasks,        \* They are put in the order of their numbers.
+  Keyed,        \* These tasks have a key, and it is the same for all.
+  Outcomes,     \* A run may end in these ways.
+  Features, Faults, FaultMax,
+  TokenMax      \* The model ends where a task would be claimed more often.
+
+Steady == "A"  \* This worker never freezes or leaves.
+ASSUME /\ Steady \in Workers /\ "nobody" \notin Workers /\ TwoThreaded \subseteq Workers
+       /\ Tasks = 1..Cardinality(Tasks) /\ Keyed \subseteq Tasks
+       /\ Outcomes \subseteq {"Done", "Retry", "GiveBack", "DeadLetter"}
+       /\ Features \subseteq {"time", "update", "leave", "within", "retry dead"}
+       /\ Faults \subseteq {"lost", "late", "freeze", "outage"}
+       /\ {FaultMax, TokenMax} \subseteq Nat
 
 Lease == 1
 Stale == Lease + 1
 Older(age) == IF age < Stale THEN age + 1 ELSE age
 
-Steady == "A"  \* This worker never freezes or leaves.
 Slots == (Workers \X {1}) \cup (TwoThreaded \X {2})  \* A slot is one thread of one worker.
 NoSlot == <<"nobody", 0>>
 WorkerOf(s) == s[1]
@@ -293,6 +298,20 @@ FairSpec ==
   /\ \A s \in Slots : WF_vars(Claim(s, "answered")) /\ WF_vars(Finish(s, "Done", "answered"))
 
 -----------------------------------------------------------------------------
+Rows == [slot : Slots \cup {NoSlot}, token : 0..TokenMax, age : 0..Stale, interrupted : BOOLEAN,
+         suspicion : {"none", "new", "old", "void"}, hasKey : BOOLEAN,
+         value : {"put", "update"} \cup Outcomes]
+Claims == [id : Ids \cup {0}, token : 0..TokenMax, age : 0..Stale, outcome : {"none"} \cup Outcomes]
+TypeOK ==
+  /\ RowIds(db) \subseteq Ids /\ db.row \in [RowIds(db) -> Rows] /\ db.dead \subseteq Ids
+  /\ db.line \in Seq(RowIds(db)) /\ Len(db.line) = Cardinality(RowIds(db))
+  /\ beat \in [Workers -> 0..Stale] /\ held \in [Slots -> Claims]
+  /\ late.slot \in Slots \cup {NoSlot} /\ late.claim \in Claims
+  /\ open \in [id : Tasks \cup {0}, duplicateOf : SUBSET Keyed]
+  /\ worker \in [Workers -> {"awake", "frozen", "left"}] /\ isUp \in BOOLEAN
+  /\ faults \in 0..FaultMax /\ added \subseteq Ids /\ froze \subseteq Workers
+  /\ unserved \in BOOLEAN
+
 (* THE GUARANTEES. *)
 
 Runs(s) == held[s] # NoClaim /\ held[s].outcome = "none"
@@ -332,7 +351,7 @@ InterruptionsAreExact ==
 \* No task stays stored for ever, even if its worker was killed.
 EveryTaskEnds == \A t \in Tasks : t \in RowIds(db) ~> t \notin RowIds(db)
 
-THEOREM Spec => /\ [](LeaseIsKept /\ OneClaimPerThread)
+THEOREM Spec => /\ [](TypeOK /\ LeaseIsKept /\ OneClaimPerThread)
                 /\ [](KeySuppressesDuplicates /\ DuplicateIsNotLost)
                 /\ EndedStaysEnded /\ InterruptionsAreExact
 THEOREM FaultMax <= 1 \/ "outage" \notin Faults => (Spec => []LivingWorkersKeepClaims)

@@ -14,7 +14,8 @@
 (***************************************************************************)
 EXTENDS Naturals
 
-CONSTANTS Callers
+CONSTANT Callers
+ASSUME Callers # {}
 
 VARIABLES
   pc,      \* pc[c] is the next step of caller c.

@@ -16,6 +16,8 @@ CONSTANTS Workers, Tasks,
           Adders, Adopters,  \* the workers that add tasks, and those that adopt orphans
           MaxFiles,          \* the disk is full when it has this many files
           Faults, MaxFaults  \* the names of the faults that happen, and how many happen in all
+ASSUME /\ Adders \cup Adopters \subseteq Workers /\ {MaxFiles, MaxFaults} \subseteq Nat
+       /\ Faults \subseteq {"Fail", "Kill", "PowerCut", "Meddle"}
 
 \* THE PROGRAMS.  Delete a step and run TLC to see what breaks, as WalBroken.tla does.
 NewLog == <<"Create", "Own", "Copy", "FsyncCopy", "FsyncName">>
@@ -239,6 +241,19 @@ FairSpec == /\ Spec
                                   /\ SF_vars(Own(w) /\ me'[w].held # me[w].held)
             /\ \A w \in Adopters, f \in Files : SF_vars(IsOrphan(f) /\ Adopt(w, f))
 -----------------------------------------------------------------------------
+StepNames == {"Write", "Fsync", "Create", "Own", "Copy", "FsyncCopy", "FsyncName", "Unlink",
+              "FsyncDeletion", "Discard", "Claim", "Merge", "FsyncMerge"}
+SetsOf(members) == [now : SUBSET members, least : SUBSET members, most : SUBSET members]
+TypeOK ==
+  /\ dir \in SetsOf(Files) /\ file \in [Files -> SetsOf(Tasks)]
+  /\ me \in [Workers -> [todo : Seq(StepNames), new : Files \cup {0}, held : Seq(Files),
+                         job : [call : {"none", "add", "remove", "sync", "close", "adopt"},
+                                tasks : SUBSET Tasks, orphan : Files \cup {0}],
+                         waiting : SUBSET Tasks, removed : SUBSET Tasks, stale : BOOLEAN,
+                         flaw : {"none", "torn", "spoiled"}, later : Seq({"sync", "close"})]]
+  /\ told \in [Tasks -> {"new", "open", "added", "removed", "synced", "gone"}]
+  /\ faults \in 0..MaxFaults /\ twins \subseteq Tasks
+
 \* THE GUARANTEES.  A task is "added" or "removed" when that call has returned, and "synced" or
 \* "gone" when a later sync, adopt or close has returned.  An "open" task has no guarantee.
 Told(words) == {t \in Tasks : told[t] \in words}
@@ -253,7 +268,7 @@ RemovedStaysAway == /\ \A t \in Told({"removed"}) \ twins : t \notin AfterKill
                     /\ \A t \in Told({"gone"}) \ twins : t \notin PossiblyLeft
 OneOwner == \A v, w \in Workers : v # w => /\ LockedBy(v) \cap LockedBy(w) = {}
                                            /\ me[v].waiting \cap me[w].waiting \subseteq twins
-\* SELF-CHECK.  After a successful call, a worker has one file, with exactly the tasks in its memory.
+\* SELF-CHECK.  After a successful call, a worker has one file, with just the tasks in its memory.
 LogMatchesMemory == \A w \in Workers : me[w].todo = << >> /\ ~me[w].stale =>
                       /\ Len(me[w].held) = 1
                       /\ LogOf(w) \in dir.now => file[LogOf(w)].now = me[w].waiting
@@ -264,6 +279,6 @@ OrphanIsAdopted ==
     \A t \in Tasks : IsOrphaned(t) /\ told[t] = "synced" ~> \E w \in Workers : t \in me[w].waiting
 
 THEOREM Spec => [](AddedSurvivesKill /\ SyncedSurvivesPowerCut /\ RemovedStaysAway)
-THEOREM Spec => [](OneOwner /\ LogMatchesMemory)
+THEOREM Spec => [](TypeOK /\ OneOwner /\ LogMatchesMemory)
 THEOREM FairSpec /\ Adopters # {} => OrphanIsAdopted
 =============================================================================

@@ -11,6 +11,7 @@
 (* So the workers pause until `wal` has caught up with them.               *)
 (***************************************************************************)
 EXTENDS WalBroken
+ASSUME Workers \cap {"new", "orphaned", "released"} = {}
 VARIABLE wal
 
 \* A task counts as enqueued once no power cut can take it, and as released as soon as one may.

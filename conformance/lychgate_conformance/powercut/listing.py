@@ -69,6 +69,9 @@ class Listing:
     case, and `most` limits only the others. Equal files count as two states if the program had
     reported more in one of them. `moments` are the log lengths to look at; by default all are.
     A cut that `is_possible` rejects is passed over, and does not count as a state.
+
+    With `for_second_cut`, files also differ if they hide different bytes beyond their ends. A
+    caller who mounts a state and cuts the power again needs those, because they may come back.
     """
 
     def __init__(
@@ -79,13 +82,14 @@ class Listing:
         seed: int = 0,
         every_moment: bool = False,
         is_possible: Callable[[Cut], bool] = lambda _cut: True,
+        for_second_cut: bool = False,
     ) -> None:
         self._replay = timeline.replay
         self._cuts = Cuts(timeline, timeline.replay.moments if moments is None else moments, seed)
         self._most, self._is_possible = most, is_possible
         self._free = EVERY_MOMENT if every_moment else ()
         self.coverage = Coverage()
-        self.identities = Identities(self._replay)
+        self.identities = Identities(self._replay, for_second_cut)
         self.stage = Stage.PREFIX
         """This is the stage of the state that was given last."""
 
@@ -129,8 +133,8 @@ def moments_of(timeline: Timeline) -> list[int]:
 class Identities:
     """Gives equal digests to equal crash states, so that nobody has to keep their bytes."""
 
-    def __init__(self, replay: Replayer) -> None:
-        self._replay = replay
+    def __init__(self, replay: Replayer, with_hidden: bool = False) -> None:
+        self._replay, self._with_hidden = replay, with_hidden
         self._digests: dict[Image, bytes] = {}
 
     def of(self, tree: dict[str, Image]) -> bytes:
@@ -148,6 +152,8 @@ class Identities:
             is_file = isinstance(content, bytes)
             data = content if isinstance(content, bytes) else repr(content).encode()
             self._digests[image] = bytes([is_file]) + hashlib.sha256(data).digest()[:16]
+            if self._with_hidden:
+                self._digests[image] += hashlib.sha256(self._replay.hidden(image)).digest()[:16]
         return self._digests[image]
 
 

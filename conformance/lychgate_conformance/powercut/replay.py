@@ -187,6 +187,11 @@ class Replayer:
         node = self.disk.nodes[image.inode]
         return self._bytes(image)[0] if node.kind is OpKind.FILE else content_of(node)
 
+    def hidden(self, image: Image) -> bytes:
+        """Return what the blocks of a file hold beyond its end."""
+        is_file = self.disk.nodes[image.inode].kind is OpKind.FILE
+        return self._bytes(image)[1] if is_file else b""
+
     def _bytes(self, image: Image) -> tuple[bytes, bytes]:
         """Return the content of a file, and what its blocks hold beyond its end."""
         node = self.disk.nodes[image.inode]
@@ -227,9 +232,8 @@ class Replayer:
         contents, hidden = [], {}
         modes = {path: it.mode for path, it in tree.items() if it.mode is not None}
         for path, image in tree.items():
-            node = self.disk.nodes[image.inode]
             contents.append(self.content(image))
-            if node.kind is OpKind.FILE and (tail := self._bytes(image)[1]):
+            if tail := self.hidden(image):
                 hidden[path] = tail
         groups = groups_of(it.inode for it in tree.values())
         return CrashState(tuple(tree), tuple(contents), groups, hidden, modes)

@@ -13,7 +13,7 @@ from dev.verdicts.judge import CHECKS, Report, Reports, Row, Status, Verdict, ro
 from dev.verdicts.protocols import MODEL, Protocol
 from dev.walk import command_of
 from lychgate_conformance import frame
-from lychgate_tools.check.spec_dir import locate
+from lychgate_tools.check.spec_dir import given_spec
 from lychgate_tools.page import draw, from_dead_letter
 from lychgate_tools.tlc.values import parse
 
@@ -98,7 +98,7 @@ def _broken_design(protocol: Protocol, tlc: Report) -> str:
     result = _result(protocol.broken_model, tlc)
     if result is None or not result["trace"]:
         return ""
-    model = locate(tlc["spec"]).model(protocol.broken_model)
+    model = given_spec(tlc["spec"]).model(protocol.broken_model)
     summary = f"<b>Broken on purpose:</b> {frame.text(model.about)} See TLC's counterexample."
     broken = f"`{model.name}` is a design that we have changed, and not the real one."
     trace = _counterexample(result, tlc, broken)
@@ -117,7 +117,7 @@ def _counterexample(result: Report, tlc: Report, broken: str = "") -> str:
         for state in result["trace"]
     ]
     behaviour = from_dead_letter.Behaviour(states, [it["action"] for it in result["trace"][1:]])
-    module = locate(tlc["spec"]).modules()[MODEL]
+    module = given_spec(tlc["spec"]).modules()[MODEL]
     violated = result["verdict"].removeprefix("violates ")
     try:
         trace = from_dead_letter.counterexample(result["name"], behaviour, module, violated)

@@ -23,9 +23,10 @@ from lychgate_tools.check.models import (
     default_jobs,
     run_models,
 )
-from lychgate_tools.check.spec_dir import Spec, TlcModel, locate, own_spec
+from lychgate_tools.check.spec_dir import Spec, TlcModel, given_spec, nearby_spec, own_spec
+from lychgate_tools.check.spec_text import used_by
 from lychgate_tools.options import duration, memory, positive
-from lychgate_tools.tlc import toolchain
+from lychgate_tools.tlc import cfg, toolchain
 from lychgate_tools.tlc.runner import Runner
 from lychgate_tools.tlc.toolchain import Toolchain
 from lychgate_tools.tlc.values import render
@@ -75,7 +76,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     _check_options(args)
-    spec = own_spec() if args.installed else locate(args.spec)
+    spec = _spec(args)
     names = [args.trace] if args.trace else args.models
     chosen = [spec.model(name) for name in dict.fromkeys(names)] or spec.models()
     if args.large or not (names or args.list):
@@ -96,8 +97,20 @@ def run(args: argparse.Namespace) -> int:
     elif results:
         _print(outcome)
     if outcome.not_checked:
-        raise KeyboardInterrupt
+        raise KeyboardInterrupt  # `run_models` has held it back until the results were shown.
     return outcome.code
+
+
+def _spec(args: argparse.Namespace) -> Spec:
+    if args.spec:
+        return given_spec(args.spec)
+    if args.installed:
+        return own_spec()
+    if nearby := nearby_spec():
+        return nearby
+    notice = "There is no TLA+ module here, so this is about the copy that came with lychgate."
+    print(notice, file=sys.stderr, flush=True)
+    return own_spec()
 
 
 def _check_options(args: argparse.Namespace) -> None:
@@ -139,6 +152,14 @@ class _Outcome:
     def left_out(self) -> list[str]:
         chosen = {model.name for model in self.chosen}
         return [name for name in self.spec.configs() if name not in chosen]
+
+    @property
+    def unread_modules(self) -> list[str]:
+        """Return the modules that no model uses, if the command was about all of them."""
+        if not self.is_whole:
+            return []
+        read = {name for it in self.spec.models() for name in used_by(it.modules(), it.module)}
+        return sorted(self.spec.paths().keys() - read)
 
     @property
     def has_seen_every_state(self) -> bool:
@@ -222,6 +243,10 @@ def _left_out(outcome: _Outcome) -> list[str]:
         large = f"{counted(count, 'large model')} (lychgate check --large)"
         other = f"{counted(count, 'other model')} (lychgate check --list)"
         parts.append(large if outcome.is_whole else other)
+    if outcome.unread_modules:
+        parts.append(f"the modules that no model reads ({', '.join(outcome.unread_modules)})")
+    if bounded := [it.name for it in outcome.chosen if cfg.parse(it.config).is_constrained]:
+        parts.append(f"the states that a CONSTRAINT excludes ({', '.join(bounded)})")
     if not outcome.has_seen_every_state:
         parts.append("the search for actions and clauses that no model reaches")
     return parts
@@ -235,6 +260,7 @@ def _report(outcome: _Outcome) -> dict[str, Any]:
         "models": [_result_json(result) for result in outcome.results],
         "not_checked": outcome.not_checked,
         "left_out": outcome.left_out,
+        "unread_modules": outcome.unread_modules,
         "searched_for_dead_actions": outcome.has_seen_every_state,
         "dead_actions": [{"module": home, "action": name} for home, name in outcome.dead_actions],
         "dead_clauses": [{"property": name, "place": at} for name, at in outcome.dead_clauses],
@@ -283,6 +309,7 @@ def _show_trace(args: argparse.Namespace, spec: Spec, result: ModelResult) -> No
     trace = from_tlc.trace_of(spec, result.model, result.verdict)
     if args.page:
         where = f" --spec {shlex.quote(args.spec)}" if args.spec else ""
+        where += " --installed" if args.installed else ""
         output.write(replace(trace, command=trace.command + where), Path(args.page))
     if not args.json:
         output.say(draw.text(replace(trace, command=""), output.columns(), args.full) + "\n")

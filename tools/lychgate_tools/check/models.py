@@ -109,14 +109,12 @@ def run_models(
     results: list[ModelResult] = []
     parsed: dict[tuple[Path, str], sany.Parsed] = {}
 
-    def clauses_of(model: TlcModel, task: TlcTask) -> Sequence[Clause]:
+    def parse(model: TlcModel) -> sany.Parsed | None:
         key = model.path.parent, model.module
-        try:
-            if key not in parsed:
-                parsed[key] = sany.parse(runner.tools, task.modules, task.root)
-        except UserError:  # TLC will say why the module does not parse.
-            return ()
-        return conditions.clauses_of(task, parsed[key])
+        if key not in parsed:
+            with suppress(UserError):  # TLC will say why the module does not parse.
+                parsed[key] = sany.parse(runner.tools, model.modules(), model.module)
+        return parsed.get(key)
 
     def check(model: TlcModel) -> ModelResult:
         if stale := spec.stale_copy(model):
@@ -130,7 +128,11 @@ def run_models(
             timeout_s=limits.timeout_s,
             extra=_COUNT_STEPS if count_steps and _needs_counting(model, list(results)) else (),
         )
-        clauses = clauses_of(model, task) if model.holds else ()
+        clauses: Sequence[Clause] = ()
+        if model.holds and (module := parse(model)):
+            if mistake := _misplaced_invariant(model, module):
+                return ModelResult(model, TlcVerdict("error", kind="config", detail=mistake))
+            clauses = conditions.clauses_of(task, module)
         run, reach = _run_watching(runner, task, clauses, lambda n: states.partly(model, n))
         verdict = _named(run.verdict, task)
         return ModelResult(model, verdict, run.seconds, reach if verdict.outcome == "ok" else None)
@@ -147,6 +149,14 @@ def run_models(
     with suppress(KeyboardInterrupt):
         _in_parallel(check_and_keep, ordered, limits.jobs, runner, states.show)
     return sorted(results, key=lambda result: models.index(result.model))
+
+
+def _misplaced_invariant(model: TlcModel, module: sany.Parsed) -> str:
+    """Say which PROPERTY is only a state predicate, or return an empty string."""
+    for name in cfg.parse(model.config).properties:
+        if (definition := module.named(name)) and definition.level <= sany.STATE:
+            return f"as a PROPERTY, {name} speaks only of the first state. Make it an INVARIANT"
+    return ""
 
 
 def _run_watching(

@@ -11,12 +11,14 @@ find, in one of these forms, and then why the model exists:
 A model that holds may be too small for some of its properties. Its comment must then say so:
 
     \* It never reaches the condition of OneAtATime or TasksStayPut.
+
+A module whose name ends in "Broken" has rejected designs.
 """
 
 from __future__ import annotations
 
+import os
 import re
-from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -54,10 +56,23 @@ class TlcModel:
         return {path.stem: read(path) for path in sorted(self.path.parent.glob("*.tla"))}
 
 
+def _modules_for(config: Path) -> list[str]:
+    """Return the modules in a configuration's folder with whose names its own name begins."""
+    return [it.stem for it in config.parent.glob("*.tla") if config.stem.startswith(it.stem)]
+
+
+def _is_for_tlc(path: Path) -> bool:
+    """Return False for a file such as setup.cfg, which belongs to another program."""
+    try:
+        return bool(_modules_for(path) or cfg.parse(read(path)).behaviour)
+    except UserError:
+        return False
+
+
 def read_model(path: Path) -> TlcModel:
     """Read a configuration. Raise `UserError` unless it has a module, a verdict and a property."""
     config = read(path)
-    modules = [it.stem for it in path.parent.glob("*.tla") if path.stem.startswith(it.stem)]
+    modules = _modules_for(path)
     if not modules:
         raise UserError(
             f"{path} belongs to no module. Begin its name with that of a module in its folder",
@@ -78,7 +93,10 @@ def read_model(path: Path) -> TlcModel:
         raise UserError(
             f"{path} checks nothing. Give it an INVARIANT or a PROPERTY", ExitCode.SHORT
         )
-    unreached = re.findall(r"\w+", " ".join(_UNREACHED.findall(about)))
+    unreached = frozenset(re.findall(r"\w+", " ".join(_UNREACHED.findall(about)))) - {"or"}
+    if unchecked := sorted(unreached.difference(cfg.parse(config).checked)):
+        message = f"the first comment of {path} names {unchecked[0]}, which it does not check"
+        raise UserError(message, ExitCode.SHORT)
     return TlcModel(
         path=path,
         module=max(modules, key=len),
@@ -86,7 +104,7 @@ def read_model(path: Path) -> TlcModel:
         expect="ok" if verdict == "holds" else verdict,
         is_large=bool(is_large),
         about=_UNREACHED.sub("", about).strip(),
-        unreached=frozenset(unreached) - {"or"},
+        unreached=unreached,
     )
 
 
@@ -99,7 +117,7 @@ class Spec:
     def configs(self) -> dict[str, Path]:
         """Return the file of each model, by name. Raise `UserError` if two have the same name."""
         found: dict[str, Path] = {}
-        for path in self._files("*.cfg"):
+        for path in filter(_is_for_tlc, self._files(".cfg")):
             if found.setdefault(path.stem, path) != path:
                 message = f"{found[path.stem]} and {path} have the same name. Rename one of them"
                 raise UserError(message, ExitCode.SHORT)
@@ -119,7 +137,7 @@ class Spec:
 
     def paths(self) -> dict[str, Path]:
         """Return the file of each module, by name. Of several copies, the top one counts."""
-        return {path.stem: path for path in reversed(self._files("*.tla"))}
+        return {path.stem: path for path in reversed(self._files(".tla"))}
 
     def modules(self) -> dict[str, str]:
         """Return the source of each module, by name."""
@@ -137,44 +155,43 @@ class Spec:
                 return f"{copy} differs from {originals[name]}. Copy the right one over the other"
         return ""
 
-    def _files(self, pattern: str) -> list[Path]:
-        """Return the files that match, those at the top first, and none in a hidden folder."""
-        found = (path.relative_to(self.root) for path in self.root.rglob(pattern))
-        shown = [path for path in found if not any(part[0] == "." for part in path.parts)]
-        return [self.root / path for path in sorted(shown, key=lambda it: (len(it.parts), it))]
+    def _files(self, suffix: str) -> list[Path]:
+        """Return the files of one kind, those at the top first.
+
+        Hidden folders and Python environments are passed over, because they belong to other tools.
+        """
+        found: list[Path] = []
+        for folder, below, names in os.walk(self.root):
+            below[:] = [
+                name
+                for name in below
+                if not name.startswith(".") and not Path(folder, name, "pyvenv.cfg").exists()
+            ]
+            found += [Path(folder, name) for name in names if name.endswith(suffix)]
+        return sorted(found, key=lambda path: (len(path.parts), path))
 
 
-def in_words(modules: Mapping[str, str]) -> dict[str, str]:
-    """Return the same modules, with each identifier written as one word (see Words.tla)."""
-    if "Words" not in modules:
-        return dict(modules)
-    return {**modules, "Identifiers": modules["Words"].replace("Words", "Identifiers", 1)}
+def given_spec(directory: str) -> Spec:
+    """Return the specification in a directory. Raise `UserError` if it has no model."""
+    spec = Spec(Path(directory).absolute())
+    if not spec.configs():
+        raise UserError(f"{directory} has no configuration (.cfg)", ExitCode.USAGE)
+    return spec
 
 
-def locate(named: str | None = None) -> Spec:
-    """Return the specification in front of the user. `named` is the value of --spec.
+def nearby_spec() -> Spec | None:
+    """Return the specification in front of the user, or None if there is none.
 
     That is the current directory if it has a module or a configuration, or else the nearest spec/
-    that has some. Only where there is none is it the one that came with this package.
+    that has modules, or else the current directory if a folder in it has some.
     """
-    if named:
-        spec = Spec(Path(named).absolute())
-        if not spec.configs():
-            raise UserError(f"--spec {named} has no configuration (.cfg)", ExitCode.USAGE)
-        return spec
     here = Path.cwd()
     if any(here.glob("*.tla")) or any(map(_is_for_tlc, here.glob("*.cfg"))):
         return Spec(here)
-    nearby = (Spec(directory / "spec") for directory in (here, *here.parents))
-    return next((spec for spec in nearby if spec.paths()), None) or own_spec()
-
-
-def _is_for_tlc(path: Path) -> bool:
-    """Return False for a file such as setup.cfg, which belongs to another program."""
-    try:
-        return bool(cfg.parse(read(path)).behaviour)
-    except UserError:
-        return False
+    for directory in (here, *here.parents):
+        if Spec(directory / "spec").paths():
+            return Spec(directory / "spec")
+    return Spec(here) if any(here.glob("*/*.tla")) else None
 
 
 def own_spec() -> Spec:
@@ -194,18 +211,6 @@ def checkout() -> Path | None:
         if (directory / "spec").is_dir() and (directory / "pyproject.toml").is_file():
             return directory
     return None
-
-
-def reports_dir(named: str | None = None) -> Path:
-    """Create and return the named directory, or else reports/ in the checkout or in this one."""
-    root = Path(named) if named else (checkout() or Path.cwd()) / "reports"
-    try:
-        root.mkdir(parents=True, exist_ok=True)
-    except OSError as error:
-        raise UserError(
-            f"cannot create {root} ({error.strerror}). Name another directory with --report DIR"
-        ) from error
-    return root
 
 
 def read(path: Path) -> str:

@@ -5,9 +5,6 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
-NEWER = ("CHECK_DEADLOCK", "ALIAS", "POSTCONDITION", "POSTCONDITIONS")
-"""TLC 2.15 does not know these keywords."""
-
 _SECTIONS = {
     "CONSTANT": "CONSTANTS",
     "CONSTANTS": "CONSTANTS",
@@ -26,7 +23,13 @@ _SECTIONS = {
     "SYMMETRY": "SYMMETRY",
     "TYPE": "TYPE",
     "TYPE_CONSTRAINT": "TYPE_CONSTRAINT",
-} | {word: word for word in NEWER}
+    # TLC 2.15 does not know the remaining keywords.
+    "CHECK_DEADLOCK": "CHECK_DEADLOCK",
+    "ALIAS": "ALIAS",
+    "POSTCONDITION": "POSTCONDITIONS",
+    "POSTCONDITIONS": "POSTCONDITIONS",
+}
+_INNERMOST_COMMENT = re.compile(r"\(\*(?:(?!\(\*).)*?\*\)", re.S)
 _WORD = re.compile(r'"[^"]*"|\w+')
 
 
@@ -72,6 +75,10 @@ class Config:
         return "\n".join(lines) + "\n"
 
     @property
+    def is_constrained(self) -> bool:
+        return bool(self.names("CONSTRAINTS") or self.names("ACTION_CONSTRAINTS"))
+
+    @property
     def hides_liveness(self) -> str:
         """Return a section with which TLC can miss a violation of liveness, or an empty string."""
         sections = ("CONSTRAINTS", "ACTION_CONSTRAINTS", "SYMMETRY", "VIEW")
@@ -87,7 +94,8 @@ def constant(text: str, name: str) -> str:
 
 def parse(text: str) -> Config:
     """Parse a configuration. Unknown words are kept, so that TLC itself can report them."""
-    text = re.sub(r"\(\*.*?\*\)", " ", text, flags=re.S)
+    while _INNERMOST_COMMENT.search(text):
+        text = _INNERMOST_COMMENT.sub(" ", text)
     text = re.sub(r"\\\*[^\n]*", "", text)
     heads = [word for word in _WORD.finditer(text) if word[0] in _SECTIONS]
     sections = []

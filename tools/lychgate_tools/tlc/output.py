@@ -20,7 +20,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from lychgate_tools.tlc.cfg import Config
 from lychgate_tools.tlc.values import Value, parse_state
@@ -110,8 +110,6 @@ class TlcVerdict:
     kind: str = ""  # This is the kind of an error.
     detail: str = ""  # This is one line for a person.
     distinct: int | None = None
-    generated: int | None = None
-    depth: int | None = None
     trace: tuple[TraceState, ...] = ()
     # The trace loops back to this state (from 1). 0 means that it stops.
     loop_to: int | None = None
@@ -156,7 +154,7 @@ def judge(output: Output, code: int, stderr: str, config: Config) -> TlcVerdict:
         # TLC does not name a violated temporal property, and names a refinement only by its place.
         only = config.properties[0] if len(config.properties) == 1 else ""
         violated = _violated_name(kind, failed.text, only)
-        return _with(measured, outcome="violates", violated=violated, detail=told)
+        return replace(measured, outcome="violates", violated=violated, detail=told)
     trouble = _trouble(output, code, stderr, errors)
     if trouble is not None:
         return _error(measured, *trouble)
@@ -179,7 +177,7 @@ def _passed(output: Output, measured: TlcVerdict, config: Config) -> TlcVerdict:
         return _error(measured, "liveness", detail)
     if temporal and output.first(2267) is None:
         return _error(measured, "liveness", "TLC did not finish checking the temporal properties")
-    return _with(measured, outcome="ok")
+    return replace(measured, outcome="ok")
 
 
 def _trouble(
@@ -208,15 +206,12 @@ def _trouble(
 
 
 def _measure(output: Output) -> TlcVerdict:
-    stats, depth = output.first(2199), output.first(2194)
+    stats = output.first(2199)
     found = _STATS.search(stats.text) if stats is not None else None
-    level = re.search(r"is (\d+)\.", depth.text) if depth is not None else None
     trace, loop_to = _trace(output)
     return TlcVerdict(
         outcome="",
-        generated=_int(found[1]) if found else None,
         distinct=_int(found[2]) if found else None,
-        depth=int(level[1]) if level else None,
         trace=trace,
         loop_to=loop_to,
         coverage=_coverage(output),
@@ -280,24 +275,7 @@ def complaint(said: str) -> str:
 
 
 def _error(measured: TlcVerdict, kind: str, detail: str) -> TlcVerdict:
-    return _with(measured, outcome="error", kind=kind, detail=detail)
-
-
-def _with(
-    measured: TlcVerdict, outcome: str, violated: str = "", kind: str = "", detail: str = ""
-) -> TlcVerdict:
-    return TlcVerdict(
-        outcome,
-        violated,
-        kind,
-        detail,
-        measured.distinct,
-        measured.generated,
-        measured.depth,
-        measured.trace,
-        measured.loop_to,
-        measured.coverage,
-    )
+    return replace(measured, outcome="error", kind=kind, detail=detail)
 
 
 def _line(text: str) -> str:

@@ -1,8 +1,7 @@
 """Parses TLA+ modules with SANY, the parser of the TLA+ tools, into definitions and expressions.
 
 SANY's XML export gives every expression with its place in the source and its level (0 constant,
-1 state, 2 action, 3 temporal). We use it to list the actions of a next-state relation, and to read
-the conditions of properties.
+1 state, 2 action, 3 temporal). We use it to read the conditions of properties.
 """
 
 from __future__ import annotations
@@ -11,7 +10,7 @@ import shutil
 import subprocess
 import tempfile
 import xml.etree.ElementTree as ElementTree
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -48,13 +47,11 @@ class Expr:
     `UNCHANGED`. If it is a definition, `uid` is its key in `Parsed.definitions`.
     """
 
-    kind: str
     name: str
     uid: str
     level: int
     place: TextSpan
     operands: tuple[Expr, ...]
-    binds: tuple[str, ...]  # These are the names that a quantifier or a constructor introduces.
 
     def walk(self) -> Iterator[Expr]:
         yield self
@@ -68,72 +65,21 @@ class Definition:
     place: TextSpan
     level: int
     body: Expr
-    parameters: tuple[str, ...]
 
 
 @dataclass(frozen=True)
 class Parsed:
     """Holds the definitions of a root module and of all that it uses, by SANY's own ids."""
 
-    root: str
     definitions: Mapping[str, Definition]
     visible: Sequence[str]  # These are the root module and those that it extends.
 
     def named(self, name: str) -> Definition | None:
         """Return the definition that the root module sees under this name, or None."""
-        found = self._uid(name)
-        return self.definitions[found] if found is not None else None
-
-    def _uid(self, name: str) -> str | None:
-        for uid, one in self.definitions.items():
+        for one in self.definitions.values():
             if one.name == name and ("!" in name or one.place.module in self.visible):
-                return uid
+                return one
         return None
-
-    def reachable(self, *names: str, without: Collection[str] = ()) -> set[str]:
-        """Return the ids of the definitions `names`, and of all definitions that they use.
-
-        The search does not enter the definitions whose ids are in `without`.
-        """
-        seen: set[str] = set()
-        todo = [uid for uid in map(self._uid, names) if uid is not None]
-        while todo:
-            uid = todo.pop()
-            if uid in seen or uid in without or uid not in self.definitions:
-                continue
-            seen.add(uid)
-            todo.extend(node.uid for node in self.definitions[uid].body.walk() if node.uid)
-        return seen
-
-    def actions(self, name: str) -> list[Definition]:
-        """Return the actions of a specification or of a next-state relation.
-
-        As TLC does, we split disjunctions and bounded existential quantifiers, and look into
-        definitions. An action has the name of the innermost definition that this reaches.
-        """
-        start = self.named(name)
-        if start is None:
-            return []
-        found: dict[str, Definition] = {}
-        if start.level == ACTION:
-            self._split(start, start.body, found)
-        for uid in self.reachable(name) if start.level == TEMPORAL else ():
-            for node in self.definitions[uid].body.walk():
-                if node.name == "$SquareAct":  # This is [Next]_vars.
-                    self._split(self.definitions[uid], node.operands[0], found)
-        return list(found.values())
-
-    def _split(self, home: Definition, node: Expr, found: dict[str, Definition]) -> None:
-        if node.name in ("$DisjList", "\\lor", "$BoundedExists"):
-            for operand in node.operands:
-                # The other operands are the sets that are quantified over.
-                if operand.level == ACTION:
-                    self._split(home, operand, found)
-        elif node.uid in self.definitions and self.definitions[node.uid].level == ACTION:
-            called = self.definitions[node.uid]
-            self._split(called, called.body, found)
-        else:
-            found[home.name] = home
 
 
 def parse(tools: Toolchain, modules: Mapping[str, str], root: str) -> Parsed:
@@ -170,12 +116,11 @@ def read(xml: bytes, visible: Sequence[str]) -> Parsed:
             _place(node),
             int(node.findtext("level", "0")),
             _node(body[0], names),
-            _introduced(node, "params", names),
         )
         for uid, node in entries.items()
         if node.tag == "UserDefinedOpKind" and (body := node.find("body")) is not None and len(body)
     }
-    return Parsed(top.findtext("RootModule", ""), definitions, visible)
+    return Parsed(definitions, visible)
 
 
 def _place(element: ElementTree.Element) -> TextSpan:
@@ -202,22 +147,12 @@ def _node(element: ElementTree.Element, names: Mapping[str, str]) -> Expr:
     if element.tag in _VALUES:
         name = element.findtext(_VALUES[element.tag], "")
     return Expr(
-        kind=element.tag,
         name=name,
         uid=uid,
         level=int(element.findtext("level", "0")),
         place=_place(element),
         operands=tuple(_children(element, names)),
-        binds=_introduced(element, "boundSymbols", names),
     )
-
-
-def _introduced(
-    element: ElementTree.Element, tag: str, names: Mapping[str, str]
-) -> tuple[str, ...]:
-    """Return the names of the parameters or bound variables that are listed under a tag."""
-    uids = element.iterfind(f"{tag}/*/FormalParamNodeRef/UID")
-    return tuple(names.get(uid.text or "", "") for uid in uids)
 
 
 def _children(element: ElementTree.Element, names: Mapping[str, str]) -> Iterator[Expr]:
