@@ -52,6 +52,7 @@ contains, is_torn = z3.Function("contains", File, Task, Bool), z3.Function("is_t
 empty = z3.Const("empty", File)
 cut, tear = z3.Function("cut", File, File), z3.Function("tear", File, File)
 plus, minus = z3.Function("plus", File, Task, File), z3.Function("minus", File, Task, File)
+over = z3.Function("over", File, Task, File)
 
 FILE_AXIOMS = [
     ForAll([t], Not(contains(empty, t))),
@@ -59,6 +60,7 @@ FILE_AXIOMS = [
     ForAll([f, t], contains(cut(f), t) == contains(f, t)),
     ForAll([f, t], contains(tear(f), t) == contains(f, t)),
     ForAll([f, u, t], contains(plus(f, u), t) == Or(contains(f, t), And(t == u, Not(is_torn(f))))),
+    ForAll([f, u, t], contains(over(f, u), t) == Or(contains(f, t), t == u)),
     ForAll([f, u, t], contains(minus(f, u), t) == And(contains(f, t), t != u)),
 ]
 
@@ -236,12 +238,15 @@ class Design:
         def with_line(file: Term) -> Term:
             return If(NOW.adds(me), plus(file, NOW.subject(me)), cut(file))
 
+        def over_tail(file: Term) -> Term:
+            return If(NOW.adds(me), over(file, NOW.subject(me)), file)
+
         return {
             "Repair": self._step("Repair", live=cut(NOW.live), disk=_disk_or_changed(cut)),
             "Write": self._step(
                 "Write",
                 live=with_line(NOW.live),
-                disk=_disk_or_changed(tear, with_line, lambda it: tear(with_line(it))),
+                disk=_disk_or_changed(tear, with_line, over_tail),
                 deleted=lambda it: And(NOW.deleted(it), Not(_is_added(it))),
             ),
             "Fsync": self._step(

@@ -86,6 +86,7 @@ _FIXED: dict[str, Any] = {
     "cut": lambda file: (file[0], False),
     "tear": lambda file: (file[0], True),
     "plus": lambda file, task: (file[0] if file[1] else file[0] | {task}, False),
+    "over": lambda file, task: (file[0] | {task}, file[1]),
     "minus": lambda file, task: (file[0] - {task}, file[1]),
 }
 

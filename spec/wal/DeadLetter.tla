@@ -31,6 +31,8 @@ Torn(f) == [f EXCEPT !.torn = TRUE]
 Cut(f)  == [f EXCEPT !.torn = FALSE]
 \* A line that follows half a line joins it, and so fails its checksum.
 Plus(f, ts) == IF f.torn THEN Cut(f) ELSE [f EXCEPT !.recs = @ \cup ts]
+\* If the cut has not reached the disk, a line may cover only the beginning of half a longer one.
+Over(f, ts) == [f EXCEPT !.recs = @ \cup ts]
 
 VARIABLES
   wal,      \* for each task: "new", the worker whose log has it, "orphaned" or "released"
@@ -120,12 +122,11 @@ Repair(p) == /\ Do(p, "Repair")
              /\ live' = Cut(live) /\ disk' = disk \cup {Cut(f) : f \in disk}
              /\ UNCHANGED <<wal, spoiled, old, copy, locks, up, deleted>>
 
-\* APPEND.  The disk may get nothing, a part or all of a line, and the rest of a longer torn line
-\* may follow it.  An fsync leaves one outcome, unless an earlier fsync has failed: the kernel has
-\* then forgotten what it still had to write.
+\* APPEND.  The disk may get nothing, a part or all of a line.  An fsync leaves one outcome,
+\* unless an earlier fsync has failed: the kernel has then forgotten what it still had to write.
 Write(p) == /\ Do(p, "Write")
             /\ live' = Plus(live, job[p].add)
-            /\ disk' = UNION {{g, Torn(g)} : g \in disk \cup {Plus(f, job[p].add) : f \in disk}}
+            /\ disk' = UNION {{f, Torn(f), Plus(f, job[p].add), Over(f, job[p].add)} : f \in disk}
             /\ deleted' = deleted \ job[p].add   \* NoLoss covers a task that is added again.
             /\ UNCHANGED <<wal, spoiled, old, copy, locks, up>>
 Fsync(p) == /\ Do(p, "Fsync") /\ disk' = IF spoiled THEN disk ELSE {live}
