@@ -401,33 +401,20 @@ static int call(Store *s, Text verb, Text request, Buffer *out) {
     return well;
 }
 
-static int crash_check(Text request, Buffer *out) {
-    Store s = {0};
-    if (!open_store(&s, 1, request)) return 0;
-    int well = !flock(s.fd, LOCK_EX) && catch_up(&s);
-    put_word(out, "{\"pending\":"), list_pending(&s, out);
-    put_word(out, ",\"dead\":"), list_dead(&s, out, 0, -1), put_word(out, "}");
-    close_store(&s);
-    return well;
-}
-
 static int answer(Text request, Buffer *out) {
     Text verb = member(request, "do");
     if (is(verb, "\"hello\"")) {
         put_word(out, "{\"protocol\":1,\"name\":\"c log\",\"capabilities\":{\"pending_scope\":\"all\",");
-        put_word(out, "\"survives_host_crash\":true,");
+        put_word(out, "\"survives_host_crash\":true,\"strict_after_failure\":true,");
         put_word(out, "\"fsync_policy\":\"always\",");
         put_word(out, "\"uses_path\":true,\"reclaims_space\":false},");
-        put_word(out, "\"features\":");
-        put_word(out, "[\"sync\",\"chdir\",\"times\",\"crash_check\"]}");
+        put_word(out, "\"features\":[]}");
         return 1;
     }
-    if (is(verb, "\"crash_check\"")) return crash_check(request, out);
     long wanted = number(member(request, "store"));
-    if (is(verb, "\"open\"") || is(verb, "\"chdir\"")) {
+    if (is(verb, "\"open\"")) {
         put_word(out, "null");
-        return *(verb.at + 1) == 'o' ? open_store(find(0), wanted, request)
-                                     : !chdir(plain(member(request, "path")));
+        return open_store(find(0), wanted, request);
     }
     Store *s = wanted > 0 ? find(wanted) : NULL;
     if (!s) return refuse(wanted > 0 ? "closed" : "unsupported", "no such store or verb");
@@ -445,19 +432,12 @@ static int answer(Text request, Buffer *out) {
 
 /* --- lines ------------------------------------------------------------------------------------ */
 
-static long long now(void) {
-    struct timespec t;
-    clock_gettime(CLOCK_MONOTONIC, &t);
-    return t.tv_sec * 1000000000LL + t.tv_nsec;
-}
-
 int main(void) {
     char *line = NULL;
     size_t room = 0;
     for (ssize_t size; (size = getline(&line, &room, stdin)) > 0;) {
         Text request = {line, size};
         Buffer out = {0};
-        long long begun = now();
         refusal = NULL;
         int well = answer(request, &out), why = errno;
         printf("{\"id\":%ld,", number(member(request, "id")));
@@ -466,9 +446,9 @@ int main(void) {
             printf("\"error\":{\"code\":\"%s\",\"message\":\"%s\",\"definite\":true}",
                    refusal_code, refusal);
         else
-            printf("\"error\":{\"code\":\"storage\",\"message\":\"%s\","
-                   "\"definite\":false,\"errno\":%d}", strerror(why), why);
-        printf(",\"t\":[%lld,%lld]}\n", begun, now());
+            printf("\"error\":{\"code\":\"storage\",\"message\":\"%s\",\"definite\":false}",
+                   strerror(why));
+        printf("}\n");
         fflush(stdout);
         free(out.at);
     }

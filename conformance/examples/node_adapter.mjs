@@ -20,7 +20,6 @@ const capabilities = {
   reclaims_space: false,
   exact_numbers: false, // JavaScript keeps every number as a double.
 };
-const features = ["sync", "chdir", "times", "crash_check"];
 
 class Refusal extends Error {}
 
@@ -142,20 +141,10 @@ const stores = new Map();
 
 function answer(message) {
   const verb = message.do;
-  if (verb === "hello") return { protocol: 1, name: "node log", capabilities, features };
+  if (verb === "hello") return { protocol: 1, name: "node log", capabilities, features: [] };
   if (verb === "open") {
     stores.set(message.store, new Store(message.path, message.options));
     return null;
-  }
-  if (verb === "chdir") {
-    process.chdir(message.path);
-    return null;
-  }
-  if (verb === "crash_check") {
-    const store = new Store(message.path, message.options);
-    store.catchUp();
-    fs.closeSync(store.fd);
-    return { pending: store.pending_tasks(), dead: store.dead };
   }
   if (verb !== "close" && !calls.includes(verb))
     throw Object.assign(new Refusal(`no verb ${verb}`), { code: "unsupported" });
@@ -176,22 +165,17 @@ function describe(error, verb) {
     return { code, message: error.message, definite: true };
   }
   const code = error.errno === undefined ? "internal" : "storage";
-  const errno = error.errno === undefined ? null : -error.errno;
-  return { code, message: error.message, definite: false, errno };
+  return { code, message: error.message, definite: false };
 }
-
-const now = () => Number(process.hrtime.bigint());
 
 for await (const line of readline.createInterface({ input: process.stdin, crlfDelay: 0 })) {
   const message = JSON.parse(line);
-  const begun = now();
   const reply = { id: message.id };
   try {
     reply.ok = answer(message);
   } catch (error) {
     reply.error = describe(error, message.do);
   }
-  reply.t = [begun, now()];
   const bytes = Buffer.from(JSON.stringify(reply) + "\n");
   for (let at = 0; at < bytes.length; ) {
     try {

@@ -14,7 +14,7 @@ import path from "node:path";
 import readline from "node:readline";
 
 const capabilities = { profile: "delivery", survives_host_crash: true, uses_path: true };
-const features = ["clock", "times", "crash_check"];
+const features = ["clock"];
 const LOG_BYTES_MAX = 1_000; // After a rewrite, the limit is at least twice the new size.
 
 class Refusal extends Error {
@@ -215,12 +215,6 @@ async function answer(message) {
     queues.set(message.store, await Queue.open(message.path, message.options));
     return null;
   }
-  if (verb === "crash_check") {
-    const queue = await Queue.open(message.path, message.options);
-    const items = queue.items();
-    await queue.close();
-    return { items };
-  }
   if (!calls.includes(verb)) throw new Refusal("unsupported", `no verb ${verb}`);
   const queue = queues.get(message.store);
   if (!queue) throw new Refusal("closed", "no such queue");
@@ -233,22 +227,17 @@ async function answer(message) {
 function describe(error) {
   if (error instanceof Refusal) return { code: error.code, message: error.message, definite: true };
   const code = error.errno === undefined ? "internal" : "storage";
-  const errno = error.errno === undefined ? null : -error.errno;
-  return { code, message: error.message, definite: false, errno };
+  return { code, message: error.message, definite: false };
 }
-
-const now = () => Number(process.hrtime.bigint());
 
 for await (const line of readline.createInterface({ input: process.stdin, crlfDelay: 0 })) {
   const message = JSON.parse(line);
-  const begun = now();
   const reply = { id: message.id };
   try {
     reply.ok = await answer(message);
   } catch (error) {
     reply.error = describe(error);
   }
-  reply.t = [begun, now()];
   const bytes = Buffer.from(JSON.stringify(reply) + "\n");
   for (let at = 0; at < bytes.length; ) {
     try {

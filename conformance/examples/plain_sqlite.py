@@ -12,7 +12,7 @@ class _Table:
 
     table: ClassVar[str]
     pragmas: ClassVar[tuple[str, ...]] = ("journal_mode = DELETE", "synchronous = EXTRA")
-    claims: ClassVar[Mapping[str, object]] = {"survives_host_crash": True}
+    capabilities: ClassVar[Mapping[str, object]] = {"survives_host_crash": True}
 
     def __init__(self, path: str) -> None:
         self.db = sqlite3.connect(path, timeout=30.0, isolation_level=None)

@@ -54,7 +54,7 @@ class Store
   def call(verb, message)
     @file.flock(File::LOCK_EX)
     catch_up
-    verb == "look" ? { pending: pending_tasks({}), dead: @dead } : send(verb, message)
+    send(verb, message)
   ensure
     @file.flock(File::LOCK_UN)
   end
@@ -155,8 +155,7 @@ class Store
 end
 
 CAPABILITIES = { pending_scope: "all", survives_host_crash: true,
-           fsync_policy: "always", uses_path: true, reclaims_space: false }.freeze
-FEATURES = %w[sync chdir times crash_check].freeze
+                 fsync_policy: "always", uses_path: true, reclaims_space: false }.freeze
 STORES = {}
 
 def open_store(message)
@@ -165,16 +164,10 @@ end
 
 def answer(message)
   case verb = message["do"]
-  when "hello" then { protocol: 1, name: "ruby log", capabilities: CAPABILITIES, features: FEATURES }
+  when "hello" then { protocol: 1, name: "ruby log", capabilities: CAPABILITIES, features: [] }
   when "open"
     STORES[message["store"]] = Store.new(message["path"], message["options"]["prefix"])
     nil
-  when "chdir"
-    Dir.chdir(message["path"])
-    nil
-  when "crash_check"
-    store = Store.new(message["path"], message["options"]["prefix"])
-    store.call("look", message).tap { store.close }
   when "close"
     open_store(message)
     STORES.delete(message["store"]).close
@@ -186,14 +179,9 @@ end
 def describe(error)
   case error
   when Refusal then { code: error.code, message: error.message, definite: true }
-  when SystemCallError
-    { code: "storage", message: error.message, definite: false, errno: error.errno }
+  when SystemCallError then { code: "storage", message: error.message, definite: false }
   else { code: "internal", message: "#{error.class}: #{error.message}", definite: false }
   end
-end
-
-def now
-  Process.clock_gettime(Process::CLOCK_MONOTONIC, :nanosecond)
 end
 
 OUT = $stdout.dup
@@ -201,13 +189,11 @@ $stdout.reopen($stderr) # whatever is printed is not a reply
 OUT.sync = true
 $stdin.each_line do |line|
   message = parse(line)
-  begun = now
   reply = { id: message["id"] }
   begin
     reply[:ok] = answer(message)
   rescue StandardError => e
     reply[:error] = describe(e)
   end
-  reply[:t] = [begun, now]
   OUT.write(generate(reply) + "\n")
 end

@@ -39,7 +39,7 @@ class QueueError(Exception):
 class SqliteQueue:
     """In this queue, the `state` of an item is waiting, claimed or quarantined."""
 
-    claims: ClassVar[Mapping[str, object]] = {
+    capabilities: ClassVar[Mapping[str, object]] = {
         "profile": "delivery",
         "survives_host_crash": True,
         "uses_path": True,

@@ -1,15 +1,9 @@
-"""With this plugin, `pytest --lychgate-backend=disk` runs the conformance cases as tests.
+"""With this plugin, `pytest --lychgate-backend=disk` runs the conformance suite.
 
-Each case becomes a test such as `lychgate::L0-ADD-001`, which `-k` can select. Level 0 runs in the
-test process, so that coverage and debuggers see the backend. The other levels start processes,
-which must be able to import the backend.
+Each guarantee becomes a test such as `lychgate::power-cut`, which `-k` can select. The fixture
+`crash_states` is for tests of any program that writes files.
 
-The fixture `lychgate_backend` returns the value of the option. The conftest.py of the root
-directory may override it with a name or a factory. The fixture `crash_states` is for tests of any
-program that writes files.
-
-This module imports only the standard library and pytest, because no backend may be imported before
-coverage has started.
+This module imports only the standard library and pytest, because pytest loads it in every project.
 """
 
 from __future__ import annotations
@@ -29,16 +23,8 @@ def pytest_addoption(parser: Any) -> None:
         OPTION,
         metavar="BACKEND",
         default=None,
-        help="run the lychgate conformance cases on a built-in backend, package.module:factory, or"
+        help="run the lychgate conformance suite on a built-in backend, package.module:factory, or"
         " '-- COMMAND' of an adapter in any language",
-    )
-    group.addoption(
-        "--lychgate-level",
-        metavar="N",
-        type=int,
-        action="append",
-        default=[],
-        help="run only this level",
     )
     group.addoption(
         "--lychgate-capability",
@@ -46,12 +32,6 @@ def pytest_addoption(parser: Any) -> None:
         action="append",
         default=[],
         help="override a capability that the backend declares",
-    )
-    group.addoption(
-        "--lychgate-profile",
-        choices=["tasks", "delivery"],
-        default="tasks",
-        help="the backend is a task store or a delivery queue (default: tasks)",
     )
     group.addoption(
         "--lychgate-model",
@@ -72,30 +52,25 @@ def pytest_addoption(parser: Any) -> None:
         metavar="NAME",
         help="if you are root, run the server as this user",
     )
+    group.addoption("--lychgate-known", metavar="FILE", help="these failures are expected")
     group.addoption(
-        "--lychgate-allow-unmeasured",
-        action="store_true",
-        help="do not fail if a capability cannot be measured on this machine",
-    )
-    group.addoption(
-        "--lychgate-expect", metavar="FILE", help="known failures, as `lychgate expect` writes them"
+        "--lychgate-samples", metavar="N", type=int, default=1, help="take N times larger samples"
     )
     group.addoption(
         "--lychgate-seed",
         metavar="N",
         type=int,
         default=0,
-        help="seed of all random choices (default: 0)",
+        help="seed of the samples (default: 0)",
     )
 
 
 def pytest_configure(config: Any) -> None:
     """Load the rest of the plugin if a backend is named."""
     if config.getoption(OPTION) is not None:
-        from lychgate_conformance.runner import pytest_items
+        from lychgate_conformance.report import pytest_items
 
-        config.pluginmanager.register(pytest_items, "lychgate-fixture")
-        config.pluginmanager.register(pytest_items.Items(), "lychgate-items")
+        config.pluginmanager.register(pytest_items, "lychgate-items")
 
 
 _CRASH_STATES = pytest.StashKey[list[Any]]()

@@ -1,161 +1,85 @@
-"""Check that each mutant fails the cases that it names, and that a control fails none.
+"""Check that the suite catches a mutant for the right reason.
 
-A race shows only by chance, so a case that a mutant passes is run again with other seeds. A
-timeout, an error of the suite and a broken patch do not count as finding the bug.
+The note `suite` of a mutant names a kind of interruption, a scenario and an effect. That part of
+the default run must report this effect on the mutant, and must pass on its backend without the bug.
 """
 
 from __future__ import annotations
 
+import functools
 import re
 import shutil
-import tempfile
-import time
-from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass
-from pathlib import Path
+from dataclasses import replace
+from typing import NamedTuple
 
-from lychgate_conformance.cases.table import SCENARIOS, WRITTEN
-from lychgate_conformance.harness.case import all_cases
-from lychgate_conformance.harness.target import Target, load_command, load_target
-from lychgate_conformance.mutants import Mutant, every_mutant
-from lychgate_conformance.powercut.strace import strace_path
-from lychgate_conformance.runner.options import Options
-from lychgate_conformance.runner.result import Result
-from lychgate_conformance.runner.run import run
-from lychgate_conformance.verdict import Verdict
-from mutants import CONTROL, LANGUAGES
+from lychgate_conformance import Options, Report, Target, Verdict, run
+from lychgate_conformance.mutants import Mutant, catalogue
 
-SEEDS = range(5)
-"""A mutant counts as killed by a case when one of these runs kills it."""
-
-_BROKEN_PATCH = (
-    r"\b(Name|UnboundLocal|Attribute|Import|ModuleNotFound|Reference|NoMethod)Error\b"
-    r"|\bTypeError\b.*(argument|not callable|not a function)"
-)
-"""These errors come from a patch that no longer fits its store, and not from its bug."""
-
-_TRACED = "2345"
-"""These levels need strace."""
+_BROKEN_EDIT = re.compile(r"\b(Name|UnboundLocal|Attribute|Import|Reference|NoMethod)Error\b")
+"""These errors come from an edit that no longer suits its store, and not from its bug."""
 
 
-@dataclass(frozen=True, slots=True)
-class Trial:
-    """A trial holds the results of one mutant, or of one control."""
+class Catch(NamedTuple):
+    """This part of a run catches a mutant. Its three words are the note `suite`."""
 
-    name: str
-    killed: Mapping[str, int]
-    """This maps each case that failed to its seed."""
-    survived: tuple[str, ...]
-    """These cases passed with every seed."""
-    odd: tuple[str, ...]
-    """These cases gave no verdict on the backend. Each entry has the reason."""
-    untried: str
-    """If the trial could not be run on this machine, this is the reason."""
-    seconds: float
+    kind: str
+    scenario: str
+    effect: str
 
-    @property
-    def dead(self) -> bool:
-        """Tell whether every case that the mutant names has failed on it."""
-        return not (self.survived or self.odd or self.untried)
+    def __str__(self) -> str:
+        return " ".join(self)
 
 
-def unmeasurable(mutant: Mutant) -> str:
-    """Return what this machine lacks to try a mutant, or an empty string."""
-    if mutant.program and shutil.which(mutant.program) is None:
-        return f"needs {mutant.program}, which is not installed"
-    if any(case_id[1] in _TRACED for case_id in mutant.kills) and strace_path() is None:
-        return "needs strace; install it, for example with `apt install strace`"
-    return ""
+def suite_mutants() -> dict[str, Mutant]:
+    """Return the mutants that the suite must catch, by name."""
+    return {name: it for name, it in catalogue().items() if "suite" in it.notes}
 
 
-def try_mutant(
-    mutant: Mutant, case_ids: Iterable[str] | None = None, seeds: Iterable[int] = SEEDS
-) -> Trial:
-    """Run the cases that a mutant names, or some of them, until each has failed."""
-    begun = time.monotonic()
-    if (missing := unmeasurable(mutant)) != "":
-        return Trial(mutant.name, {}, (), (), missing, 0.0)
-    with tempfile.TemporaryDirectory(prefix="lychgate-mutant-") as place, mutant.surroundings():
-        left = mutant.kills if case_ids is None else tuple(case_ids)
-        target = _target(mutant, Path(place))
-        killed: dict[str, int] = {}
-        odd: list[str] = []
-        for seed in seeds:
-            results = run(target, Options(case_ids=left, seed=seed)).results
-            for it in (one for one in results if one.verdict is Verdict.FAIL):
-                if re.search(_BROKEN_PATCH, f"{it.message}\n{it.stderr}"):
-                    odd.append(f"{it.case.id}: the patch is broken: {it.message}")
-                else:
-                    killed[it.case.id] = seed
-            odd += _odd(results)
-            left = tuple(it.case.id for it in results if it.verdict is Verdict.PASS)
-            if not left:
-                break
-    return Trial(mutant.name, killed, left, tuple(odd), "", time.monotonic() - begun)
+def catch_of(mutant: Mutant) -> Catch:
+    return Catch(*mutant.notes["suite"].split())
 
 
-def _target(mutant: Mutant, place: Path) -> Target:
-    if mutant.program:
-        return load_command(mutant.command(place))
-    return load_target(mutant.spec, in_process=True)
+def missing_program(mutant: Mutant) -> str:
+    """Return the name of a program that the trial needs and this machine lacks, or ""."""
+    needs_strace = "suite" not in mutant.notes or catch_of(mutant).kind == "power-cut"
+    needed = (mutant.program, "strace" if needs_strace else "")
+    return next((it for it in needed if it and shutil.which(it) is None), "")
 
 
-def _odd(results: Iterable[Result]) -> tuple[str, ...]:
-    odd = [it for it in results if it.verdict not in (Verdict.FAIL, Verdict.PASS)]
-    return tuple(f"{it.case.id}: {it.verdict.value} {it.message}" for it in odd)
+def problem(mutant: Mutant) -> str:
+    """Try a mutant on its scenario. Return "" if it is caught, or else say what went wrong."""
+    catch = catch_of(mutant)
+    report = _run(mutant, catch.kind, catch.scenario)
+    for finding in report.findings:
+        if _BROKEN_EDIT.search(finding.text):
+            return f"its edit is broken: {finding.text}"
+    if not any(it.effect == catch.effect for it in report.findings):
+        return f"the suite must report {catch.effect}, but {_outcome(report)}"
+    return _control_problem(mutant.backend, catch.kind, catch.scenario)
 
 
-def try_control(name: str, case_ids: tuple[str, ...]) -> Trial:
-    """Run cases on a backend without a bug, so that each failure is a false alarm.
-
-    `name` is that of a backend in Python, or the language of an example adapter.
-    """
-    begun = time.monotonic()
-    with tempfile.TemporaryDirectory(prefix="lychgate-control-") as place:
-        if name in LANGUAGES:
-            if missing := unmeasurable(LANGUAGES[name]):
-                return Trial(name, {}, (), (), missing, 0.0)
-            target = load_command(LANGUAGES[name].command(Path(place)))
-        else:
-            target = load_target(name, in_process=True)
-        results = run(target, Options(case_ids=case_ids)).results
-    return Trial(
-        name,
-        {it.case.id: 0 for it in results if it.verdict is Verdict.FAIL},
-        tuple(it.case.id for it in results if it.verdict is Verdict.PASS),
-        _odd(it for it in results if it.verdict is not Verdict.NOT_SUPPORTED),
-        "",
-        time.monotonic() - begun,
-    )
+@functools.cache
+def _control_problem(backend: str, kind: str, scenario: str) -> str:
+    report = _run(Mutant("control", "", backend), kind, scenario)
+    is_run = any(it.verdict is Verdict.PASSED for it in report.guarantees)
+    return "" if is_run and report.exit_code == 0 else f"without the bug, {_outcome(report)}"
 
 
-def controls(levels: Collection[int]) -> dict[str, tuple[str, ...]]:
-    """Return the backends without a bug, each with the cases of these levels that it must pass.
-
-    The engine gets only levels 0 and 1 here, because `lychgate conform disk` runs all of them.
-    """
-    every = tuple(it.id for it in all_cases() if it.level in levels)
-    found = {
-        "disk": tuple(it for it in every if it[1] in "01"),
-        "nil": tuple(it for it in every if it[1] == "0"),
-        CONTROL: tuple(it for it in every if it[1] in "01"),
-        "lychgate_conformance.mutants.stores.durable:Durable": tuple(
-            it for it in every if it[1] in "23"
-        ),
-    }
-    for language, adapter in LANGUAGES.items():
-        mutants = [it for it in every_mutant() if it.backend == adapter.backend]
-        named = {case_id for mutant in mutants for case_id in mutant.kills}
-        found[language] = tuple(it for it in every if it in named)
-    return {name: case_ids for name, case_ids in found.items() if case_ids}
+def search(mutant: Mutant) -> Catch | None:
+    """Return the first part of the default run that catches a mutant, if there is one."""
+    findings = _run(mutant).findings
+    return next((Catch(it.kind, it.name, it.effect) for it in findings), None)
 
 
-def idle_cases(levels: Iterable[int]) -> list[str]:
-    """Return the written cases of these levels that no mutant names.
+def _run(mutant: Mutant, kind: str = "", scenario: str = "") -> Report:
+    options = Options(fail_fast=True, jobs=1, shrinks=False)
+    if kind:
+        options = replace(options, kinds=(kind,), scenario=scenario)
+    with mutant.running() as backend:
+        return run(Target(backend), options)
 
-    The cases that the table generates share their code with the other cases of their column, so
-    each column needs a mutant and not each cell.
-    """
-    named = {case_id for mutant in every_mutant() for case_id in mutant.kills}
-    named |= SCENARIOS.keys() - WRITTEN.keys()
-    return [it.id for it in all_cases() if it.level in levels and it.id not in named]
+
+def _outcome(report: Report) -> str:
+    found = [f"it reports {it.effect}: {it.text}" for it in report.findings]
+    verdicts = (f"{it.kind} has the verdict {it.verdict} {it.reason}" for it in report.guarantees)
+    return "; ".join(found or verdicts)

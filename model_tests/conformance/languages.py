@@ -10,16 +10,20 @@ from pathlib import Path
 import pytest
 
 from examples import EXAMPLES
-from lychgate_conformance.adapter import HOME
-from lychgate_conformance.adapter.session import Command
+from lychgate_conformance.adapter import python_adapter as python_source
+from lychgate_conformance.powercut.strace import strace_path
 
 STORE = "lychgate_conformance.backends.sqlite_store:Wal"
 LANGUAGES = ("python", "node", "ruby", "c")
 
 _PROGRAMS = {"node": "node", "ruby": "ruby", "c": "cc"}
 
+needs_strace = pytest.mark.skipif(
+    strace_path() is None, reason="strace is not installed: apt install strace"
+)
 
-def adapter(language: str, place: Path) -> Command:
+
+def adapter(language: str, place: Path) -> tuple[str, ...]:
     """Return the command of an example adapter, or skip the test if its language is missing.
 
     An adapter in C is compiled into the directory `place`.
@@ -30,13 +34,13 @@ def adapter(language: str, place: Path) -> Command:
     if program is None:
         pytest.skip(f"{language} is not installed: no {_PROGRAMS[language]} on PATH")
     if language == "c":
-        return Command((str(_compiled(program, place)),))
+        return (str(_compiled(program, place)),)
     ending = {"node": "node_adapter.mjs", "ruby": "ruby_adapter.rb"}[language]
-    return Command((program, str(EXAMPLES / ending)))
+    return program, str(EXAMPLES / ending)
 
 
-def python_adapter(spec: str, *capabilities: str) -> Command:
-    return Command((sys.executable, str(HOME / "python_adapter.py"), spec, *capabilities))
+def python_adapter(spec: str, *capabilities: str) -> tuple[str, ...]:
+    return (sys.executable, python_source.__file__, spec, *capabilities)
 
 
 def _compiled(compiler: str, place: Path) -> Path:

@@ -1,4 +1,4 @@
-"""Every conversation in docs/protocol.md really happens, and the page's adapter passes `smoke`."""
+"""Every conversation in docs/protocol.md really happens, and the page's adapter passes."""
 
 from __future__ import annotations
 
@@ -6,21 +6,16 @@ import json
 import re
 import subprocess
 import sys
+from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from conformance.languages import STORE
-from lychgate_conformance import Options, Verdict, run
-from lychgate_conformance.adapter import HOME
-from lychgate_conformance.adapter.adapter_errors import FINDINGS
+from conformance.languages import STORE, python_adapter
+from lychgate_conformance import Capabilities, Options, Target, run
 from lychgate_conformance.adapter.schema import load
-from lychgate_conformance.adapter.session import CODES, Command
-from lychgate_conformance.capabilities import QUEUE as QUEUE_CLAIMS
-from lychgate_conformance.capabilities import STDIO, Capabilities, as_mapping
-from lychgate_conformance.harness.target import load_command
-from lychgate_conformance.runner.smoke import smoke
+from lychgate_conformance.report.text import as_text
 
 PAGE = Path(__file__).parents[2] / "docs" / "protocol.md"
 TEXT = PAGE.read_text(encoding="utf-8")
@@ -43,7 +38,7 @@ def test_a_shown_conversation_really_happens(number: int, tmp_path: Path) -> Non
         if "path" in message:
             message["path"] = str(tmp_path / "store")
     done = subprocess.run(
-        [sys.executable, str(HOME / "python_adapter.py"), backend],
+        python_adapter(backend),
         input="".join(json.dumps(it) + "\n" for it in sent),
         capture_output=True,
         text=True,
@@ -60,7 +55,7 @@ def test_a_shown_conversation_really_happens(number: int, tmp_path: Path) -> Non
 
 
 def alike(got: Any, shown: Any, name: str = "") -> bool:
-    if shown == "…" or name in ("t", "failed_at"):
+    if shown == "…" or name == "failed_at":
         return type(got) is type(shown)
     if isinstance(shown, dict):
         same = isinstance(got, dict) and got.keys() == shown.keys()
@@ -70,23 +65,14 @@ def alike(got: Any, shown: Any, name: str = "") -> bool:
     return bool(got == shown)
 
 
-@pytest.fixture
-def page_adapter(tmp_path: Path) -> Command:
-    """Return the command that runs the adapter which the page shows."""
-    (code,) = re.findall(r"^```python\n(.*?)^```$", TEXT, re.MULTILINE | re.DOTALL)
-    program = tmp_path / "page_adapter.py"
-    program.write_text(code, encoding="utf-8")
-    return Command((sys.executable, str(program)))
-
-
-def test_the_adapter_in_the_page_works(page_adapter: Command, tmp_path: Path) -> None:
+def test_the_adapter_in_the_page_passes(tmp_path: Path) -> None:
     """A reader who copies the adapter gets a conformant one (D2)."""
-    result = smoke(page_adapter, base=str(tmp_path))
-    assert [it.message for it in result.outcomes if it.verdict not in ("ok", "left out")] == []
-    ids = ("L0-ADD-005", "L0-DEAD-011", "L0-SEQ-001", "L0-TEXT-003", "L1-KILL-001")
-    report = run(load_command(page_adapter), Options(case_ids=ids))
-    verdicts = [it.verdict for it in report.results]
-    assert verdicts == [Verdict.PASS] * 4 + [Verdict.NOT_SUPPORTED]
+    (code,) = re.findall(r"^```python\n(.*?)^```$", TEXT, re.MULTILINE | re.DOTALL)
+    (tmp_path / "adapter.py").write_text(code, encoding="utf-8")
+    target = Target((sys.executable, str(tmp_path / "adapter.py")))
+    for scenario in ("random-1", "adopt"):
+        report = run(target, Options(scenario=scenario))
+        assert report.exit_code == 0, as_text(report)
 
 
 def rows(first: str) -> dict[str, list[str]]:
@@ -101,26 +87,15 @@ def rows(first: str) -> dict[str, list[str]]:
 
 
 def test_the_tables_are_those_of_the_suite() -> None:
-    """The page lists the real capabilities, defaults, features, error codes and findings."""
+    """The page lists the real capabilities, defaults, features and error codes."""
     defs = load("protocol-1").document["$defs"]
-    for header, capabilities in (("capability", STDIO), ("capability of a queue", QUEUE_CLAIMS)):
-        shown = {name: cells[0].split(",")[0] for name, cells in rows(header).items()}
-        assert shown == defaults(capabilities), header
-    offered = defs["hello.result"]["properties"]["features"]["items"]["enum"]
-    assert set(rows("feature")) == set(offered)
-    codes = {name: cells[0] for name, cells in rows("code").items()}
-    said = {True: "true", False: "false", None: "as you say"}
-    assert codes == {name: said[definite] for name, definite in CODES.items()}
-    assert {name: cells[0] for name, cells in rows("finding").items()} == {
-        name: meaning for name, (meaning, _) in FINDINGS.items()
-    }
-
-
-def defaults(capabilities: Capabilities) -> dict[str, str]:
+    shown = {name: cells[0].split(",")[0] for name, cells in rows("capability").items()}
     words = {True: "true", False: "false", "": "nothing"}
-    return {
-        name: words.get(value, f"`{value}`") for name, value in as_mapping(capabilities).items()
-    }
+    assert shown == {name: words.get(it, f"`{it}`") for name, it in asdict(Capabilities()).items()}
+    assert set(rows("feature")) == set(
+        defs["hello.result"]["properties"]["features"]["items"]["enum"]
+    )
+    assert set(rows("code")) == set(defs["error"]["properties"]["code"]["enum"])
 
 
 def test_every_verb_is_in_the_page() -> None:
@@ -128,9 +103,3 @@ def test_every_verb_is_in_the_page() -> None:
     for name in load("protocol-1").document["$defs"]:
         if name.endswith(".request"):
             assert f"`{name.removesuffix('.request')}`" in TEXT, name
-
-
-def test_findings_lead_to_headings() -> None:
-    """The heading to which a finding links exists in the page."""
-    headings = {it.lower().replace(" ", "-") for it in re.findall(r"^## (.+)$", TEXT, re.MULTILINE)}
-    assert {anchor for _, anchor in FINDINGS.values()} <= headings

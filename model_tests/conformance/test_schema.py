@@ -10,10 +10,8 @@ from typing import Any
 
 import pytest
 
-from lychgate_conformance.adapter.python_adapter import METHODS
+from lychgate_conformance.adapter.python_adapter import BY_NAME, METHODS
 from lychgate_conformance.adapter.schema import KEYWORDS, NOTES, SCHEMAS, Schema, load
-from lychgate_conformance.adapter.session import CODES
-from lychgate_conformance.capabilities import STORE, capability_names
 
 NAMES = sorted(path.stem for path in SCHEMAS.glob("*.json"))
 PROTOCOL = load("protocol-1")
@@ -56,22 +54,12 @@ def test_every_verb_has_a_request_and_a_result() -> None:
     requests = {it.removesuffix(".request") for it in names if it.endswith(".request")}
     results = {it.removesuffix(".result") for it in names if it.endswith(".result")}
     assert requests == results
-    assert set(METHODS) | {"hello", "open", "crash_check", "claim", "quarantine"} <= requests
+    assert set(METHODS) | {"hello", "open", "claim", "quarantine"} <= requests
     listed = {it["$ref"] for it in names["request"]["oneOf"]}
     assert listed == {f"#/$defs/{verb}.request" for verb in requests}
     for verb, fields in METHODS.items():
-        wanted = {"id", "do", "store", *fields}
+        wanted = {"id", "do", "store", *fields, *BY_NAME.get(verb, ())}
         assert set(names[f"{verb}.request"]["required"]) == wanted, verb
-
-
-def test_capabilities_and_error_codes_are_those_of_the_suite() -> None:
-    names = PROTOCOL.document["$defs"]
-    assert list(names["capabilities"]["properties"]) == list(capability_names())
-    for name, schema in names["capabilities"]["properties"].items():
-        assert PROTOCOL.problem({name: getattr(STORE, name)}, "capabilities") is None
-        kinds = {"type": "boolean"}, {"type": "string"}, {"enum": schema.get("enum")}
-        assert schema in kinds
-    assert names["error"]["properties"]["code"]["enum"] == list(CODES)
 
 
 GOOD: dict[str, list[Any]] = {
@@ -82,11 +70,10 @@ GOOD: dict[str, list[Any]] = {
     ],
     "reply": [
         {"id": 0, "ok": None},
-        {"id": 0, "error": {"code": "refused", "message": "", "definite": True}, "t": [1, 2]},
+        {"id": 0, "error": {"code": "refused", "message": "", "definite": True}},
     ],
     "find_dead_task.result": [None],
     "claim.result": [{"result": "EMPTY"}],
-    "file": ["a", "a/b", "..a"],
 }
 
 
@@ -104,14 +91,10 @@ WRONG = [
     ("reply", {"id": 1}, "ok: is missing"),
     ("reply", {"id": 1.0, "ok": 1}, "id: is 1.0, expected integer"),
     ("reply", [], "the message: is [], expected object"),
-    ("reply", {"id": 1, "ok": 1, "t": [1]}, "t: the number of items is 1, expected at least 2"),
-    ("reply", {"id": 1, "ok": 1, "t": [1, "2"]}, "t[1]: is '2', expected integer"),
     ("error", {"code": "no", "message": "", "definite": True}, "code: is 'no', expected one of"),
     ("pending", {"task_id": "", "task": 1, "publish_at": None}, "task_id: the length is 0"),
     ("find_dead_task.result", {"task_id": "a"}, "task_class: is missing"),
-    ("file", "a\0b", "which does not match"),
-    ("stats.result", {"a": -1}, "a: the value is -1, expected at least 0"),
-    ("stats.result", {"a b": "x"}, "'a b': is 'x', expected integer"),
+    ("hello.result", {"features": [1]}, "features[0]: is 1, expected one of"),
     ("bytes", {"$": "bytes", "data": "é"}, "data: is '\\xe9', which does not match"),
 ]
 

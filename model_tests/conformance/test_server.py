@@ -42,7 +42,7 @@ def listening(then: str) -> str:
         ),
         ("sh -c 'exec sleep 600' {dir} {socket}", "not ready within 2 s (it does not listen)"),
         ("sh -c 'setsid sleep 600 &' {dir} {port}", "run it in the foreground"),
-        (listening("signal.signal(signal.SIGTERM, signal.SIG_IGN)"), "did not end within 2 s"),
+        (listening("signal.signal(signal.SIGTERM, signal.SIG_IGN)"), "did not end within 2.04 s"),
         (listening("os.fork() or os.setsid()"), "it left processes behind"),
     ],
     ids=["missing", "fails", "never listens", "daemon", "ignores SIGTERM", "leaves a child"],
@@ -55,7 +55,7 @@ def test_a_server_that_misbehaves_gets_a_message_and_nothing_stays(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     monkeypatch.setenv("MARK", str(tmp_path))
-    words = ["conform", "nil", "--case", "L0-NIL-001", "--start-limit", "2", "--server", command]
+    words = ["conform", "disk", "--scenario", "list", "--call-limit", "0.34", "--server", command]
     assert main(words) == 3
     assert said in capsys.readouterr().err
     assert processes_below(tmp_path) == []
@@ -68,7 +68,7 @@ def test_the_server_ends_when_the_suite_is_interrupted(
     monkeypatch.setenv("MARK", str(tmp_path))
     started = tmp_path / "started"
     command = f"sh -c 'echo $0 > {started}; exec sleep 600' {{dir}} {{port}}"
-    words = [sys.executable, "-m", "lychgate_tools.cli", "conform", "nil", "--server", command]
+    words = [sys.executable, "-m", "lychgate_tools.cli", "conform", "disk", "--server", command]
     with subprocess.Popen(words) as suite:
         while not (started.exists() and started.read_text()):
             assert suite.poll() is None
@@ -79,7 +79,7 @@ def test_the_server_ends_when_the_suite_is_interrupted(
 
 
 def test_a_command_without_placeholders_is_rejected(capsys: pytest.CaptureFixture[str]) -> None:
-    assert main(["conform", "nil", "--server", "redis-server"]) == 4
+    assert main(["conform", "disk", "--server", "redis-server"]) == 4
     assert "needs {dir}" in capsys.readouterr().err
 
 
@@ -92,45 +92,36 @@ needs_beanstalkd = pytest.mark.skipif(
 @needs_beanstalkd
 @pytest.mark.parametrize(
     ("option", "said"),
-    [("-b . -s 65536", "it still has the tasks of the run"), ("", "written to no file there")],
+    [("-b . -s 65536", "on the files from before the run"), ("", "written to no file there")],
     ids=["in another directory", "in memory"],
 )
 def test_a_server_whose_data_is_elsewhere_gets_a_message_and_no_diagnosis(
     option: str, said: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    command = f"sh -c 'exec beanstalkd -l unix:$1 -f0 {option}' {{dir}} {{socket}}"
-    words = ["--server", command, "--case", "L2-CUT-004", "--case", "L3-HANDOFF-001", "--jobs=1"]
+    first = "echo $$ >$0/pid;" if option else ""
+    command = f"sh -c '{first} exec beanstalkd -l unix:$1 -f0 {option}' {{dir}} {{socket}}"
+    words = ["--server", command, "--only", "power-cut", "--scenario", "add-task"]
     assert main(["conform", f"{servers.__name__}:BeanstalkdAlways", *words]) == 3
     shown = capsys.readouterr().out
     assert "does not keep its data in {dir}" in shown and said in shown and "FAIL" not in shown
 
 
-@pytest.mark.slow
-@needs_beanstalkd
-def test_pytest_starts_a_server_and_takes_a_file_system_model(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """beanstalkd does not fsync its directory, which does no harm on ext4."""
-    monkeypatch.setenv("MARK", str(tmp_path))
-    words = [f"--lychgate-backend={servers.__name__}:BeanstalkdAlways", "-k", "L3-HANDOFF-001"]
-    words.append(f"--lychgate-server={servers.BeanstalkdAlways.peer.server}")
-    assert "1 passed" in run_pytest(tmp_path, *words, "--lychgate-model=ext4").stdout
-    portable = run_pytest(tmp_path, *words).stdout
-    assert "a missing fsync of the data directory" in portable and "--server " in portable
-    assert "invalid choice: 'fat'" in run_pytest(tmp_path, *words, "--lychgate-model=fat").stderr
-    assert processes_below(tmp_path) == []
+def test_pytest_starts_the_server(tmp_path: Path) -> None:
+    words = ["--lychgate-backend=disk", "-k", "calls", "--lychgate-server=false {dir} {port}"]
+    assert "the server did not start" in run_pytest(tmp_path, *words).stdout
 
 
 @pytest.mark.slow
 @needs_beanstalkd
-@pytest.mark.parametrize(("option", "answer"), [("-f0", "safe"), ("-F", "loses tasks")])
+@pytest.mark.parametrize(("option", "effects"), [("-f0", set()), ("-F", {"lost"})])
 def test_a_power_cut_tells_a_server_that_syncs_from_one_that_does_not(
-    option: str, answer: str, capsys: pytest.CaptureFixture[str]
+    option: str, effects: set[str], capsys: pytest.CaptureFixture[str]
 ) -> None:
     command = f"{servers.BeanstalkdDefault.peer.server} {option}"
-    words = ["--server", command, "--model", "ext4", "--case", "L3-HANDOFF-001", "--json"]
-    main(["conform", f"{servers.__name__}:BeanstalkdAlways", *words])
-    assert json.loads(capsys.readouterr().out)["summary"]["power cut"].startswith(answer)
+    words = ["--server", command, "--model", "ext4", "--only", "power-cut", "--json"]
+    words += ["--scenario", "task:a | task:b |"]
+    assert main(["conform", f"{servers.__name__}:BeanstalkdAlways", *words]) == len(effects)
+    assert {it["effect"] for it in json.loads(capsys.readouterr().out)["findings"]} == effects
 
 
 @pytest.mark.timed
@@ -148,7 +139,7 @@ def test_the_set_up_of_a_server_leaves_no_child(
 ) -> None:
     monkeypatch.setenv("MARK", str(tmp_path))
     server = ["--server", listening(""), "--server-setup", shlex.join(["sh", "-c", setup])]
-    assert main(["conform", "nil", "--start-limit", "2", *server]) == 3
+    assert main(["conform", "disk", "--call-limit", "0.34", *server]) == 3
     assert said in capsys.readouterr().err
     deadline = time.monotonic() + 30
     while processes_below(tmp_path):  # A killed process takes a moment to disappear.
@@ -161,4 +152,4 @@ def test_a_backend_that_does_not_exist_is_not_blamed_on_the_server(
 ) -> None:
     assert main(["conform", "no_such_module:Store", "--server", listening("")]) == 3
     said = capsys.readouterr().err
-    assert "cannot load no_such_module:Store" in said and "did not start" not in said
+    assert "no_such_module:Store cannot be loaded" in said and "server" not in said

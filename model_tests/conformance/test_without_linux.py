@@ -1,4 +1,4 @@
-"""Levels 0 and 1 need none of the functions that Python lacks on macOS or in some builds."""
+"""Calls, and kills between them, need none of the functions that Python lacks on macOS."""
 
 from __future__ import annotations
 
@@ -28,12 +28,11 @@ for module, names in {LACKING!r}.items():
 
 
 @pytest.mark.parametrize(
-    "backend", [("disk",), (STORE,), ("--", *python_adapter(STORE).words)], ids=lambda it: it[0]
+    "backend", [("disk",), (STORE,), ("--", *python_adapter(STORE))], ids=lambda it: it[0]
 )
-def test_calls_restarts_kills_and_forks_run(backend: tuple[str, ...], tmp_path: Path) -> None:
+def test_a_random_scenario_runs(backend: tuple[str, ...], tmp_path: Path) -> None:
     (tmp_path / "sitecustomize.py").write_text(SITECUSTOMIZE)
-    cases = ("L0-ADD-001", "L1-OPEN-001", "L1-KILL-001", "L1-FORK-001", "L1-FORK-003")
-    words = [word for case_id in cases for word in ("--case", case_id)]
+    words = ["--scenario", "random-1"]
     done = subprocess.run(
         [sys.executable, "-m", "lychgate_tools.cli", "conform", *words, *backend],
         env={**os.environ, "PYTHONPATH": str(tmp_path)},

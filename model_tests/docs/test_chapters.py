@@ -13,13 +13,11 @@ import pytest
 
 from dev.chapters import evidence, excerpts, markdown, traces
 from dev.chapters.chapter import CORE, ROOT, Chapter, Switch, chapters, switches
-from lychgate_conformance import Options, Verdict, load_target, run
 from lychgate_conformance.mutants.edits import Edit
 from lychgate_tools.check.spec_dir import own_spec
 from lychgate_tools.page.from_dead_letter import MODULE_PATH
 from lychgate_tools.page.trace import Difference
 from lychgate_tools.ui import UserError
-from mutants.trial import unmeasurable
 
 FOLDER = ROOT / markdown.FOLDER
 AGAIN = "This is out of date. Run ./dev chapters."
@@ -164,18 +162,6 @@ def test_a_correct_story_lacks_nothing_and_loses_nothing(chapter: Chapter) -> No
     for step in traces.whole_story(chapter):
         assert step.difference is Difference.SAME
         assert not any(survivor.is_bad for file in step.files for survivor in file.disk)
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("name", [name for name, it in switches().items() if not it.no_case])
-def test_the_conformance_case_fails_with_the_quoted_words(name: str) -> None:
-    switch = switches()[name]
-    if missing := unmeasurable(switch.mutant):
-        pytest.skip(missing)
-    target = load_target(switch.mutant.spec, in_process=True)
-    [result] = run(target, Options(case_ids=switch.mutant.kills)).results
-    assert result.verdict is Verdict.FAIL
-    assert switch.suite_says and switch.suite_says in result.message.splitlines()[0]
 
 
 @pytest.mark.slow

@@ -61,7 +61,7 @@ def test_the_wheel_works_away_from_the_checkout(wheel: Path, tmp_path: Path) -> 
         "disk.add_task({'a': 1})\n"
         "assert [task for _, task, _ in disk.pending_tasks()] == [{'a': 1}]\n"
         "disk.close()\n"
-        "mutant = ['conform', '--mutant', 'first-wins', '--case', 'L0-ADD-005']\n"
+        "mutant = ['conform', '--mutant', 'first-wins', '--scenario', 'task:a task:a']\n"
         "assert lychgate_tools.cli.main(mutant) == 1\n"
         "sys.exit(lychgate_tools.cli.main(['check', '--list']))\n"
     )

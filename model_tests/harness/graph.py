@@ -75,13 +75,16 @@ def source_of(name: str) -> tuple[str, str]:
     return model.module, model.config
 
 
-def load(root: str, config: str, signatures: Signatures | None = None) -> Graph:
+def load(
+    root: str, config: str, signatures: Signatures | None = None, root_text: str = ""
+) -> Graph:
     """Return the graph of a model, from the cache or from TLC.
 
     With `signatures`, the action of an edge is its name, a space, and the tuple of its arguments
-    as a TLA+ value. Raise `UserError` if the graph has an edge that fits no signature.
+    as a TLA+ value. Raise `UserError` if the graph has an edge that fits no signature. `root_text`
+    is the source of a root module that belongs to a test, and is not in the specification.
     """
-    modules = own_spec().modules()
+    modules = {root: root_text, **own_spec().modules()}
     # This writes each identifier as one word, and changes no state and no step (see Words.tla).
     modules["Identifiers"] = modules["Words"].replace("Words", "Identifiers", 1)
     if signatures:

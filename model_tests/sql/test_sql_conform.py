@@ -1,72 +1,94 @@
-"""Run on each database the conformance cases that once found bugs, and one case of each kind."""
+"""Run a sample of the conformance suite on each database. `lychgate conform` runs all of it."""
 
 from __future__ import annotations
 
-import json
+import errno
+import os
+import socket
 
 import pytest
 
+from conformance.languages import needs_strace
+from lychgate import SqlError
+from lychgate.sql.options import driver_of
+from lychgate.sql.pool import Pool
+from lychgate_conformance import Kind, Options, Target, Verdict, run
+from lychgate_conformance.report.text import as_text
 from lychgate_tools.cli import main
 from lychgate_tools.sql_server import SERVERS, SqlServer
 
-STATEMENTS = (
-    "L0-ADD-005",
-    "L0-DEAD-022",
-    "L0-SEQ-003",
-    "L0-TEXT-004",
-    "L1-RACE-003",
-    "L1-RACE-009",
-    "L1-THR-005",
-)
-"""These cases exercise the statements in which the databases may differ."""
-CASES = {
-    "sqlite": (*STATEMENTS, "L0-PEND-003", "L1-THR-004", "L1-FORK-001", "L1-KILL-009"),
-    "postgres": (*STATEMENTS, "L1-THR-004", "L1-FORK-001", "L1-KILL-011", "L1-OPEN-008"),
-    "mariadb": STATEMENTS,
-}
+
+@pytest.fixture
+def backend(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> str:
+    """Return the name of a database, and set the variable through which the suite finds it."""
+    name: str = request.param
+    if name in SERVERS:
+        server: SqlServer = request.getfixturevalue(name)
+        monkeypatch.setenv("LYCHGATE_SQL_URL", server.plain_url)
+    return name
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("backend", CASES)
-def test_cases(
-    backend: str,
-    request: pytest.FixtureRequest,
-    monkeypatch: pytest.MonkeyPatch,
-    capsys: pytest.CaptureFixture[str],
-) -> None:
-    """The backend keeps what it has acknowledged, whichever process is killed.
-
-    See requirements D2, D13, D17, D26, D31 and Q1.
-    """
-    if backend in SERVERS:
-        server: SqlServer = request.getfixturevalue(backend)
-        monkeypatch.setenv("LYCHGATE_SQL_URL", server.plain_url)
-    listed = json.loads(_said(capsys, "conform", "--list", "--json"))
-    known = {case["id"] for case in listed["cases"]}
-    assert known.issuperset(CASES[backend]), "cases keep their ids"
-    wanted = [word for case in CASES[backend] for word in ("--case", case)]
-    code = main(["conform", backend, *wanted])
-    assert code == 0, capsys.readouterr().out
+@pytest.mark.parametrize("backend", ["sqlite", *SERVERS], indirect=True)
+@pytest.mark.parametrize(
+    ("kind", "scenario"),
+    [
+        ("calls", "random-1"),
+        ("calls", "random-2"),
+        ("kill", "remove-dead"),
+        ("error", "add-dead"),
+        ("pause", "dead:a 2/list | drop:a |"),
+        ("threads", "threads"),
+        ("fork", "fork-both-work"),
+    ],
+)
+def test_the_backend_passes(backend: str, kind: str, scenario: str) -> None:
+    """See requirements D2, D13, D17, D26, D31, Q1, Q5 and Q9."""
+    assert main(["conform", backend, "--only", kind, "--scenario", scenario]) == 0
 
 
-@pytest.mark.parametrize("engine", SERVERS)
-def test_the_durability_of_a_server_is_not_measured(
-    engine: str,
-    request: pytest.FixtureRequest,
-    monkeypatch: pytest.MonkeyPatch,
-    capsys: pytest.CaptureFixture[str],
-) -> None:
-    """The suite cannot reach a server's files, so levels 2 and 3 are NOT MEASURED, and never pass.
-
-    See requirement Q1.
-    """
-    server: SqlServer = request.getfixturevalue(engine)
-    monkeypatch.setenv("LYCHGATE_SQL_URL", server.plain_url)
-    assert main(["conform", engine, "--case", "L2-CUT-001", "--case", "L3-DLQ-001", "--json"]) == 2
-    verdicts = [case["verdict"] for case in json.loads(capsys.readouterr().out)["results"]]
-    assert verdicts == ["NOT MEASURED"] * 2
+@pytest.mark.slow
+@needs_strace
+@pytest.mark.parametrize("scenario", ["first-use", "remove-dead"])
+def test_sqlite_survives_power_cuts(scenario: str) -> None:
+    """This includes the creation of its directory (Q1, Q7, D17)."""
+    report = run(Target("sqlite"), Options(["power-cut"], scenario))
+    assert report.exit_code == 0, as_text(report)
 
 
-def _said(capsys: pytest.CaptureFixture[str], *words: str) -> str:
-    assert main(list(words)) == 0
-    return capsys.readouterr().out
+@pytest.mark.parametrize("backend", SERVERS, indirect=True)
+def test_the_power_cuts_of_a_foreign_server_are_not_tested(backend: str) -> None:
+    """The suite cannot reach the files of a server that it has not started (Q1)."""
+    report = run(Target(backend), Options(["power-cut"], "add-dead"))
+    verdicts = {it.kind: it.verdict for it in report.guarantees}
+    assert report.exit_code == 2 and verdicts[Kind.POWER_CUT] is Verdict.NOT_TESTED
+
+
+@pytest.mark.parametrize("backend", SERVERS, indirect=True)
+def test_a_run_leaves_no_schema_behind(backend: str) -> None:
+    before = schemas()
+    assert main(["conform", backend, "--scenario", "2/list | dead:a @3:go(2/dead:b) |"]) == 0
+    assert schemas() == before
+
+
+def schemas() -> set[str]:
+    """Return the schemas of the server that LYCHGATE_SQL_URL names."""
+    connection = driver_of(os.environ["LYCHGATE_SQL_URL"], str).connect()
+    try:
+        rows = connection.rows("SELECT schema_name FROM information_schema.schemata")
+        return {it[0] for it in rows}
+    finally:
+        connection.close()
+
+
+def test_no_socket_is_left(mariadb: SqlServer) -> None:
+    """PyMySQL does not wrap an error of `socket()` in its own class (F2, Q9)."""
+
+    def refused(*_: object) -> socket.socket:
+        raise OSError(errno.EMFILE, "Too many open files")
+
+    pool = Pool(driver_of(mariadb.plain_url, str), 1, lambda: 1)
+    with pytest.MonkeyPatch.context() as patch, pytest.raises(SqlError) as caught:
+        patch.setattr(socket, "socket", refused)
+        pool.transact("list", lambda db: None)
+    assert caught.value.definite and "Too many open files" in str(caught.value)

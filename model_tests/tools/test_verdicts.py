@@ -18,7 +18,8 @@ from dev import main_job
 from dev.verdicts import judge, page
 from dev.verdicts.judge import Reports
 from dev.verdicts.protocols import MODEL, MODELS, PROTOCOLS, Protocol
-from lychgate_conformance.verdict import Verdict as CaseVerdict
+from lychgate_conformance import Kind
+from lychgate_conformance.models.task_scenarios import SCENARIOS
 from lychgate_tools.check.spec_dir import TlcModel, own_spec
 from lychgate_tools.tlc import cfg
 from tools.programs import main, parse
@@ -59,19 +60,26 @@ def _machine_report(**row: object) -> dict[str, Any]:
 
 
 def passing(has_strace: bool = True) -> Any:
-    """Return reports in which every model and case that `./run` chooses has passed."""
+    """Return reports in which every model and scenario that `./run` chooses has passed."""
     models = [_passed_model(own_spec().model(name)) for name in (*MODELS, "Queue", "Sql")]
     tlc = {"models": models, "not_checked": [], "dead_actions": [], "dead_clauses": []}
     actions = ["PowerCut", *(action for protocol in PROTOCOLS for action in protocol.actions)]
     shares = {action: {"taken": 2, "edges": 10} for action in actions}
     machine = _machine_report(failure="", taken=36, edges=180, actions=shares)
-    cases = parse(list(main_job.main_parts(Path("/nowhere"), has_strace)[-1].command)).case
-    results = [
-        {"id": case, "verdict": "pass", "message": "", "partial": "", "replay": ""}
-        for case in cases
-    ]
-    suite = {"results": results, "selection": {"cases": cases}, "complete": True}
-    return Reports(tlc | {"spec": str(own_spec().root)}, machine, suite, has_strace)
+    only = parse(list(main_job.main_parts(Path("/nowhere"), has_strace)[-1].command)).only
+    suite = {"guarantees": [_guarantee(it, not only or it in only) for it in Kind], "findings": []}
+    return Reports(tlc | {"spec": str(own_spec().root)}, machine, suite)
+
+
+def _guarantee(kind: str, is_due: bool) -> dict[str, Any]:
+    return {
+        "kind": kind,
+        "verdict": "passed" if is_due else "not tested",
+        "due": is_due,
+        "reason": "" if is_due else "the options leave it out",
+        "left_out": 0,
+        "scenarios": {name: {"passed": 3, "failed": 0} for name in SCENARIOS if is_due},
+    }
 
 
 def with_model(name: str, **changes: object) -> Reports:
@@ -81,10 +89,14 @@ def with_model(name: str, **changes: object) -> Reports:
     return reports
 
 
-def with_case(name: str, **changes: object) -> Reports:
-    reports: Reports = passing()
+def guarantee_of(reports: Reports, kind: str) -> Any:
     assert reports.suite
-    next(it for it in reports.suite["results"] if it["id"] == name).update(changes)
+    return next(it for it in reports.suite["guarantees"] if it["kind"] == kind)
+
+
+def with_runs(kind: str, name: str, passed: int, failed: int) -> Reports:
+    reports: Reports = passing()
+    guarantee_of(reports, kind)["scenarios"][name] = {"passed": passed, "failed": failed}
     return reports
 
 
@@ -104,7 +116,7 @@ def test_a_run_chooses_everything_that_the_verdicts_need() -> None:
 def test_each_cell_counts_only_what_belongs_to_its_protocol() -> None:
     append = judge.rows(passing())[2]
     cells = [str(verdict) for verdict in append.verdicts]
-    assert cells == ["passed: 3 models", "passed: 4 edges", "passed: 2 cases"]
+    assert cells == ["passed: 3 models", "passed: 4 edges", "passed: 6 runs"]
     assert "4 of 20 edges of `Write` and `Fsync`" in sentences(passing(), 2, MACHINE)
 
 
@@ -160,29 +172,35 @@ def test_an_action_that_no_example_took_is_not_checked() -> None:
     assert "No example took `Fsync`" in sentences(reports, 2, MACHINE)
 
 
-@pytest.mark.parametrize("verdict", [it for it in CaseVerdict if it is not CaseVerdict.PASS])
+@pytest.mark.parametrize(("passed", "failed", "sign"), [(2, 1, "F"), (0, 0, "~")])
 @pytest.mark.parametrize("row", range(5))
-def test_only_a_case_that_passed_counts_for_its_protocol(row: int, verdict: CaseVerdict) -> None:
-    reports = with_case(PROTOCOLS[row].cases[-1], verdict=verdict.value, message="the reason")
-    sign = "F" if verdict is CaseVerdict.FAIL else "~"
+def test_only_a_scenario_that_passed_counts_for_its_protocol(
+    row: int, passed: int, failed: int, sign: str
+) -> None:
+    kind, name = PROTOCOLS[row].sweeps[-1]
+    reports = with_runs(kind, name, passed, failed)
     assert columns(reports)[SUITE] == "+" * row + sign + "+" * (5 - row)
-    assert "the reason" in sentences(reports, row, SUITE)
+    assert f"`{name}` with `{kind}`" in sentences(reports, row, SUITE)
 
 
-def test_a_failed_case_of_no_protocol_shows_in_the_last_row() -> None:
-    assert columns(with_case("L0-SEQ-001", verdict="fail"))[SUITE] == "+++++F"
+def test_a_failure_of_no_protocol_shows_in_the_last_row() -> None:
+    assert columns(with_runs("calls", "random-1", 0, 1))[SUITE] == "+++++F"
+    reports = passing()
+    guarantee_of(reports, "kill")["verdict"] = "failed"
+    assert columns(reports)[SUITE] == "+++++F"
 
 
 def test_a_suite_that_stopped_early_has_not_passed() -> None:
     reports = passing()
-    reports.suite.update(complete=False, results=[])
+    for guarantee in reports.suite["guarantees"]:
+        guarantee.update(verdict="not tested", reason="the run has ended early", scenarios={})
     assert columns(reports)[SUITE] == "??????"
 
 
 def test_without_strace_no_protocol_passes_the_suite() -> None:
     reports = passing(has_strace=False)
     assert columns(reports)[SUITE] == "~~~~~+"
-    assert all("strace is not installed" in sentences(reports, row, SUITE) for row in range(5))
+    assert all("`power-cut` was not tested" in sentences(reports, row, SUITE) for row in range(5))
     outcomes = [main_job.PartOutcome(main_job.JobPart("", (), "", 0), 0, "", 0)] * 3
     assert "left 5 of the 15 verdicts" in main_job.verdict(outcomes, judge.rows(reports))
 
@@ -212,13 +230,17 @@ def test_the_page_has_a_date_so_that_an_old_one_can_be_recognised() -> None:
 
 
 def test_the_page_says_what_was_left_out() -> None:
-    html = rendered(with_case("L3-DLQ-001", partial="9 of 10 states were tried"))
-    for text in ("Left out: much.", "took 36 of 180 edges", "9 of 10 states", "passed on a sample"):
+    reports = passing()
+    guarantee_of(reports, "pause")["left_out"] = 9
+    html = rendered(reports)
+    for text in ("Left out: much.", "took 36 of 180 edges", "left out 9 interruptions"):
         assert text in html
 
 
 def test_the_page_shows_the_evidence_of_failures_as_text() -> None:
-    reports = with_case("L3-DLQ-001", verdict="fail", message="<w> is lost\n<x> too", replay="<y>")
+    reports = passing()
+    finding = {"name": "add-dead", "kind": "kill", "cause": "", "fix": [], "command": "<y>"}
+    reports.suite["findings"] = [finding | {"text": "<w> is lost", "history": ["<x> too"]}]
     html = rendered(reports._replace(machine=_machine_report(failure="<z> differs")))
     for letter in "wxyz":
         assert f"&lt;{letter}&gt;" in html and f"<{letter}>" not in html
@@ -243,10 +265,9 @@ def test_real_reports_give_verdicts_and_a_counterexample(
     reports = Reports(
         report("check", "DeadLetterBrokenNoRepair"),
         report("walk", "--sample", "DeadLetterAlone", "--examples", "20"),
-        report("conform", "--mutant", "no-repair", "--case=L0-DMG-004", "--case=L1-KILL-002"),
-        has_strace=True,
+        report("conform", "--mutant", "no-repair", "--scenario=add-dead", "--only=kill"),
     )
-    assert columns(reports)[TLC] == "?~????" and columns(reports)[SUITE] == "?F~???"
+    assert columns(reports)[TLC] == "?~????" and columns(reports)[SUITE] == "?F????"
     assert reports.machine and "F" not in columns(reports)[MACHINE]
     for count in ("taken", "edges"):
         shares = reports.machine["models"][0]["actions"].values()

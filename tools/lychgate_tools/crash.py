@@ -12,6 +12,7 @@ import traceback
 from pathlib import Path
 from typing import Any
 
+from lychgate_conformance.errors import NotTested
 from lychgate_conformance.powercut.models import PORTABLE, VERDICT_MODELS
 from lychgate_conformance.powercut.recording import without_memory
 from lychgate_conformance.program.checked import STATES, judge_by
@@ -19,7 +20,6 @@ from lychgate_conformance.program.checker import CommandChecker, moved
 from lychgate_conformance.program.findings import CrashVerdict, finding_lines
 from lychgate_conformance.program.judge import judge
 from lychgate_conformance.program.record import ProgramRun, run_command
-from lychgate_conformance.verdict import NotMeasured
 from lychgate_tools.options import positive
 from lychgate_tools.ui import ExitCode, Progress, UserError, colour, counted, plain, print_json
 
@@ -112,7 +112,7 @@ def run(args: argparse.Namespace) -> int:
         raise UserError(mistake, ExitCode.USAGE)
     try:
         return _measure(args)
-    except NotMeasured as error:
+    except NotTested as error:
         raise UserError(f"not measured: {error}", ExitCode.INCONCLUSIVE) from error
     except MemoryError as error:
         raise UserError("not measured: the run needs more memory", ExitCode.INCONCLUSIVE) from error

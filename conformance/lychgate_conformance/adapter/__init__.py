@@ -1,5 +1,10 @@
-"""The suite talks to a backend in its own process, in another one, or behind an adapter."""
+"""This package runs a backend behind the adapter protocol of docs/protocol.md.
 
-from pathlib import Path
-
-HOME = Path(__file__).parent
+worker           is one adapter process, as the suite sees it
+launch           turns a forked child into that process
+replies, schema  check what an adapter says
+python_adapter   speaks the protocol for any Python object with the seven methods
+plain_store      makes such an object of a key-value store or a plain queue
+resolve          finds a Python backend by its name
+served, warden   start and stop the server of `--server`
+"""

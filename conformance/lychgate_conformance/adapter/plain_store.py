@@ -1,4 +1,4 @@
-"""Turn a key-value store or a plain queue into a backend, so that the cases can test it.
+"""Turn a key-value store or a plain queue into a backend, so that the suite can test it.
 
     backend          key-value store                 plain queue
     add_task         put(key, text)                  push(text)
@@ -7,14 +7,14 @@
 
 `lychgate conform shop.cache:Cache` does this by itself if the class has these methods and no
 `add_task`. The class is called with one argument, a path at which it may create a file or a
-directory. If a function opens your store, wrap it by hand: `partial(KeyValue, open_cache)`.
+directory. If a function opens your store, wrap it by hand: `wrapped(KeyValue, open_cache)`.
 
 Each change of the backend is one call of the store, so that a crash between two calls of this
 module cannot look like a bug of the store.
 
 A plain queue cannot list its items. So we pop them from a copy of its files, unless it declares
-`uses_path: False`. Only the oldest item can be removed. Cases that remove another one, or that add
-an id again, are not supported.
+`uses_path: False`. Only the oldest item can be removed. A call that removes another one, or that
+adds an id again, is not supported.
 """
 
 from __future__ import annotations
@@ -24,7 +24,8 @@ import os
 import secrets
 import shutil
 import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -33,22 +34,22 @@ from lychgate_conformance.backends.sqlite_store import file_prefix
 
 Task = tuple[str, Any, float | None]
 
-CAPABILITIES = {
+MAPPING = {
     "pending_scope": "all",
-    "uses_path": True,
-    "reclaims_space": False,
-    "multi_process": False,
-    "multi_thread": False,
-    "fork_safe": False,
-    "survives_host_crash": False,
     "fsync_policy": "always",
+    "uses_path": True,
+    "multi_process": False,
     "any_text": False,
+    "reclaims_space": False,
 }
-"""These capabilities apply unless the store's own attribute `claims` overrides them."""
+"""The mapping declares these capabilities, unless the store's own `capabilities` override them.
+
+It gives the store a path and no interval for fsyncs, and its listing is not one atomic call.
+"""
 
 
 class Unsupported(Exception):
-    """The store has no way to do this, so the case is not supported."""
+    """The store has no way to do this, so the suite leaves the call out."""
 
     code = "unsupported"
     definite = True
@@ -62,7 +63,6 @@ class KeyValue:
     ) -> None:
         self.factory = factory
         self.path = f"{file_prefix(path, prefix)}store"
-        self.claims = {**CAPABILITIES, **getattr(factory, "claims", {})}
         self.start()
 
     def start(self) -> None:
@@ -82,8 +82,11 @@ class KeyValue:
         return [(key, *json.loads(self.store.get(key))) for key in self.store.list()]
 
     def close(self) -> None:
-        if callable(close := getattr(self.store, "close", None)):
-            close()
+        if self.store is None:
+            return
+        if not hasattr(self.store, "close"):
+            raise Unsupported("only the end of its process closes this store")
+        self.store.close()
 
 
 class Queue(KeyValue):
@@ -91,13 +94,26 @@ class Queue(KeyValue):
 
     def start(self) -> None:
         self.store = None
+        self.is_unsure = False
         self.held = self.read()
         """The queue should hold these items in this order, according to the calls so far."""
 
-    def used(self) -> Any:
+    def refresh(self) -> None:
+        """Read the items again, after a `close` has made the queue write what it has in memory."""
+        store, self.store = self.store, None
+        if hasattr(store, "close"):
+            store.close()
+        self.held = self.read()
+        self.is_unsure = False
+
+    @contextmanager
+    def used(self) -> Iterator[Any]:
+        """Give the store for one change. If that fails, `held` must be read again."""
+        self.is_unsure = True
         if self.store is None:
             super().start()
-        return self.store
+        yield self.store
+        self.is_unsure = False
 
     def read(self) -> list[str]:
         """Return every item, oldest first, from a copy of the files."""
@@ -121,6 +137,8 @@ class Queue(KeyValue):
         return text
 
     def ids(self) -> list[str]:
+        if self.is_unsure:
+            self.refresh()
         return [json.loads(text)[0] for text in self.held]
 
     def add_task(
@@ -130,8 +148,9 @@ class Queue(KeyValue):
         text = json.dumps([new, task, publish_at], allow_nan=False)
         if new in self.ids():
             raise Unsupported("a plain queue cannot replace an item")
-        self.used().push(text)
-        self.held.append(text)
+        with self.used() as store:
+            store.push(text)
+            self.held.append(text)
         return new
 
     def remove_task(self, task_id: str) -> None:
@@ -139,14 +158,13 @@ class Queue(KeyValue):
             return
         if task_id != self.ids()[0]:
             raise Unsupported("a plain queue removes its oldest item only")
-        if (text := self.pop(self.used())) != self.held[0]:
-            raise RuntimeError(f"pop() returned {text!r}, but the oldest item is {self.held[0]!r}")
-        self.held.pop(0)
+        with self.used() as store:
+            text, oldest = self.pop(store), self.held.pop(0)
+            if text != oldest:
+                raise RuntimeError(f"pop() returned {text!r}, but the oldest item is {oldest!r}")
 
     def pending_tasks(self) -> list[Task]:
-        if self.store is not None:
-            self.close()  # This makes the queue write what it keeps in memory.
-            self.start()
+        self.refresh()
         return [tuple(json.loads(text)) for text in self.held]
 
 
@@ -159,33 +177,39 @@ class ServedQueue(KeyValue):
 
     def start(self) -> None:
         super().start()
-        self.claims["passive_reads"] = False
-        self.known: set[str] = set()
-        """This object has added or seen these ids."""
+        self.known: list[str] = []
+        """This object has added or seen these ids, in this order."""
+        self.added: set[str] = set()
 
     def add_task(
         self, task: Any, publish_at: float | None = None, task_id: str | None = None
     ) -> str:
         new = secrets.token_hex(12) if task_id is None else task_id
-        if new in self.known:
+        if new in self.added:
             raise Unsupported("a plain queue cannot replace an item")
+        self.added.add(new)
         self.store.push(json.dumps([new, task, publish_at], allow_nan=False))
-        self.known.add(new)
+        self.known.append(new)
         return new
 
     def remove_task(self, task_id: str) -> None:
+        if self.known[:1] != [task_id]:
+            raise Unsupported("a plain queue removes its oldest item only")
+        known, self.known = self.known, []  # After an error, nobody knows which item is the oldest.
         text = Queue.pop(self.store)
-        if text is not None and json.loads(text)[0] != task_id:
+        if text is not None and json.loads(text)[0] != task_id:  # An earlier object has added it.
             self.store.push(text)
             raise Unsupported("a plain queue removes its oldest item only")
-        self.known.discard(task_id)
+        self.known = known[1:]
+        self.added.discard(task_id)
 
     def pending_tasks(self) -> list[Task]:
         texts = _emptied(self.store)
         for text in texts:
             self.store.push(text)
         tasks = [tuple(json.loads(text)) for text in texts]
-        self.known = {it[0] for it in tasks}
+        self.known = [it[0] for it in tasks]
+        self.added = set(self.known)
         return tasks
 
 
@@ -220,6 +244,15 @@ def mapped(factory: Any) -> Callable[..., object] | None:
     """Return a backend factory for a class of plain stores, or None for any other class."""
     for methods, kind in KINDS.items():
         if all(callable(getattr(factory, name, None)) for name in methods):
-            has_files = getattr(factory, "claims", {}).get("uses_path", True)
-            return partial(kind if has_files or kind is KeyValue else ServedQueue, factory)
+            return wrapped(kind, factory)
     return None
+
+
+def wrapped(kind: type[KeyValue], factory: Callable[[str], Any]) -> Callable[..., object]:
+    """Return a backend factory for the plain stores that `factory` opens."""
+    capabilities = {**MAPPING, **getattr(factory, "capabilities", {})}
+    if kind is Queue and not capabilities["uses_path"]:
+        kind, capabilities["passive_reads"] = ServedQueue, False
+    backend = partial(kind, factory)
+    vars(backend)["capabilities"] = capabilities
+    return backend

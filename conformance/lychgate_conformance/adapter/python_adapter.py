@@ -4,13 +4,14 @@ The factory of a task store is called with `path`, `prefix` and `fsync_frequency
 object with the seven methods. The factory of a delivery queue declares `"profile": "delivery"`, and
 is called with `path` and its own options. Its methods return the mappings of docs/protocol.md.
 
-The attribute `claims` of the factory is a mapping of capabilities, which the command line can
-override. The factory and the methods may be coroutines. This file uses only the standard library,
-so you can copy it, or read it and write your own.
+The attribute `capabilities` of the factory is a mapping, which the command line can override. The
+factory and the methods may be coroutines. This file uses only the standard library, so you can copy
+it, or read it and write your own.
 """
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import builtins
 import importlib
@@ -18,34 +19,24 @@ import inspect
 import json
 import os
 import select
-import subprocess
 import sys
 import threading
-import time
 import traceback
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Any, NoReturn
-
-if TYPE_CHECKING:
-    import asyncio
+from typing import Any, NoReturn
 
 Json = Any
 
-FIELDS = (
-    *("task_id", "task_class", "attempts", "context"),
-    *("error_class", "error_message", "failed_at", "enqueued_at"),
-)
 METHODS = {
-    "add_task": ("task", "publish_at", "task_id"),
+    "add_task": ("task",),
     "remove_task": ("task_id",),
     "pending_tasks": (),
     "add_dead_task": ("task_id", "context", "exception", "task_class", "attempts"),
-    "list_dead_tasks": ("limit", "offset"),
+    "list_dead_tasks": (),
     "find_dead_task": ("task_id",),
     "remove_dead_tasks": ("task_ids",),
     "tick": ("now",),
     "sync": (),
-    "stats": (),
     "enqueue": ("payload",),
     "claim": ("lease_ms",),
     "ack": ("seq", "receipt"),
@@ -56,169 +47,82 @@ METHODS = {
     "recover": (),
     "close": (),
 }
-"""Each method has these arguments, which are also the fields of its request."""
-
-OPTIONAL = ("tick", "sync", "stats", "clock", "recover")
+"""Each method gets these fields of its request as positional arguments."""
+BY_NAME = {"add_task": ("publish_at", "task_id"), "list_dead_tasks": ("limit", "offset")}
+"""These methods also get keyword arguments."""
+WITHOUT_RESULT = ("remove_task", "add_dead_task", "sync", "clock", "recover", "close")
+DEAD_FIELDS = (
+    *("task_id", "task_class", "attempts", "context"),
+    *("error_class", "error_message", "failed_at", "enqueued_at"),
+)
 
 
 class Adapter:
-    """Executes the requests of the protocol on the objects of one factory."""
+    """An adapter executes the requests of the protocol on the objects of one factory."""
 
     def __init__(self, factory: Callable[..., Any], overrides: Mapping[str, Json]) -> None:
         self.factory = factory
-        declared = getattr(factory, "claims", None)
-        self.claims = {**(declared if isinstance(declared, Mapping) else {}), **overrides}
-        self.queue = self.claims.get("profile") == "delivery"
+        self.capabilities = {**getattr(factory, "capabilities", {}), **overrides}
         self.stores: dict[int, Any] = {}
         self.output = -1
-        self.started: list[subprocess.Popen[bytes]] = []
         self.runner: asyncio.Runner | None = None
 
     def answer(self, message: Json) -> Json:
         """Execute one request and return its reply."""
-        begun = time.monotonic_ns()
-        reply: dict[str, Json] = {"id": message.get("id")}
         try:
-            verb = getattr(self, f"do_{message['do']}", None)
-            if verb is not None:
-                reply["ok"] = verb(message)
-            elif message["do"] in METHODS and self.offers(message):
-                reply["ok"] = self.call(message)
-            else:
-                reply["error"] = error("unsupported", f"no verb {message['do']}", True)
+            return {"id": message["id"], **self.execute(message)}
+        except Exception as problem:  # The backend has returned something that has no JSON form.
+            return {"id": message["id"], "error": error("internal", text_of(problem), False)}
+
+    def execute(self, message: Json) -> Json:
+        """Return `ok` or `error` for a request."""
+        verb = message["do"]
+        if verb == "hello":
+            return {"ok": self.hello()}
+        if verb == "parallel":
+            return {"ok": self.parallel(message["plans"])}
+        if verb == "fork":
+            return {"ok": self.fork(message["plans"], message["linger"])}
+        if verb in METHODS and message["store"] not in self.stores:
+            return {"error": error("closed", "no open store has this number", True)}
+        if verb != "open" and not (
+            verb in METHODS and hasattr(self.stores[message["store"]], verb)
+        ):
+            return {"error": error("unsupported", f"there is no method {verb}", True)}
+        try:
+            result = self.open(message) if verb == "open" else self.call(message)
         except Exception as problem:  # The backend may raise anything.
-            reply["error"] = self.describe(problem, message["do"])
-        reply["t"] = [begun, time.monotonic_ns()]
-        return reply
+            return {"error": describe(problem, verb)}
+        return {"ok": shape(verb, result)}
 
-    def offers(self, message: Json) -> bool:
-        """Tell whether the store has the method. A missing method is reported as unsupported."""
-        store = self.stores.get(message["store"])
-        return store is None or callable(getattr(store, message["do"], None))
-
-    def do_hello(self, message: Json) -> Json:
-        offers = [it for it in OPTIONAL if callable(getattr(self.factory, it, None))]
-        fork = ["fork"] if hasattr(os, "fork") and not self.queue else []
+    def hello(self) -> Json:
+        features = ["fork"] if hasattr(os, "fork") else []
+        if not inspect.iscoroutinefunction(getattr(self.factory, "add_task", None)):
+            features.append("parallel")  # One event loop cannot serve several threads.
+        if hasattr(self.factory, "clock"):
+            features.append("clock")
+        name = getattr(self.factory, "__qualname__", "a factory")[:80]
         return {
             "protocol": 1,
-            "name": getattr(self.factory, "__qualname__", "a factory")[:80],
-            "capabilities": self.claims,
-            "features": [*offers, *fork, "chdir", "parallel", "times", "crash_check"],
+            "name": name,
+            "capabilities": self.capabilities,
+            "features": features,
         }
 
-    def do_open(self, message: Json) -> None:
+    def open(self, message: Json) -> Any:
         made = self.factory(path=message["path"], **message["options"])
         self.stores[message["store"]] = self.settle(made)
+        return None
 
-    def do_close(self, message: Json) -> None:
-        self.close(self.stores.pop(message["store"]))
-
-    def do_chdir(self, message: Json) -> None:
-        os.chdir(message["path"])
-
-    def do_parallel(self, message: Json) -> Json:
-        """Run all plans at once, each in a thread or in an asyncio task."""
-        plans = message["plans"]
-        stores = [self.stores[call["store"]] for plan in plans for call in plan]
-        if any(inspect.iscoroutinefunction(getattr(it, "add_task", None)) for it in stores):
-            return self.settle(self.gather(plans))
-        replies: list[list[Json]] = [[] for _ in plans]
-        barrier = threading.Barrier(len(plans))
-
-        def work(n: int) -> None:
-            barrier.wait()
-            replies[n] = [self.answer(call) for call in plans[n]]
-
-        threads = [threading.Thread(target=work, args=(n,)) for n in range(len(plans))]
-        for thread in threads:
-            thread.start()
-        for thread in threads:
-            thread.join()
-        return replies
-
-    async def gather(self, plans: list[list[Json]]) -> list[list[Json]]:
-        """Run the plans as tasks of one event loop."""
-        import asyncio
-
-        async def work(plan: list[Json]) -> list[Json]:
-            replies: list[Json] = []
-            for call in plan:
-                begun = time.monotonic_ns()
-                reply = {"id": call.get("id")}
-                try:
-                    reply["ok"] = self.shown(call, await self.begin(call))
-                except Exception as problem:  # The backend may raise anything.
-                    reply["error"] = self.describe(problem, call["do"])
-                replies.append({**reply, "t": [begun, time.monotonic_ns()]})
-            return replies
-
-        return await asyncio.gather(*map(work, plans))
-
-    def do_fork(self, message: Json) -> Json:
-        """Run the first plan in this process, and the second in a forked child."""
-        mine, theirs = message["plans"]
-        heard, told = os.pipe()
-        pid = os.fork()
-        if pid == 0:
-            self.child(theirs, told, message["linger"])
-        os.close(told)
-        os.read(heard, 1)  # Wait for the child, so that both begin at the same time.
-        replies = [self.answer(call) for call in mine]
-        with os.fdopen(heard) as lines:
-            said = json.loads(lines.readline())
-        if not message["linger"]:
-            os.waitpid(pid, 0)
-        return [replies, said]
-
-    def child(self, calls: list[Json], told: int, linger: bool) -> NoReturn:
-        """Make the calls of the forked child, and exit. Never write to the adapter's output.
-
-        The child also ends as soon as the suite closes its input. It must neither use nor close the
-        event loop of its parent, because the two share its descriptors.
-        """
-        watch = threading.Thread(target=end_with_input, daemon=True)
-        watch.start()
-        _parents_runner, self.runner = self.runner, None
-        try:
-            os.close(self.output)
-            os.write(told, b" ")
-            with os.fdopen(told, "w") as replies:
-                replies.write(json.dumps([self.answer(call) for call in calls]) + "\n")
-            if linger:
-                watch.join()
-        finally:
-            os._exit(0)
-
-    def do_spawn(self, message: Json) -> None:
-        """Start an unrelated program, which gets every inheritable descriptor."""
-        quiet = subprocess.DEVNULL
-        self.started.append(subprocess.Popen(message["words"], close_fds=False, stdout=quiet))
-
-    def do_crash_check(self, message: Json) -> Json:
-        store = self.settle(self.factory(path=message["path"], **message["options"]))
-        methods = {"pending": "pending_tasks", "dead": "list_dead_tasks"}
-        try:
-            found = {}
-            for name, method in ({"items": "items"} if self.queue else methods).items():
-                result = self.settle((getattr(store, method, None) or list)())
-                found[name] = shape(method, result, self.encode)
-            return found
-        finally:
-            self.close(store)
-
-    def call(self, message: Json) -> Json:
-        """Call one method of one store, and return its result for the reply."""
-        return self.shown(message, self.settle(self.begin(message)))
-
-    def begin(self, message: Json) -> Any:
-        """Call the method, and return its result or its awaitable."""
-        name = message["do"]
-        method = getattr(self.stores[message["store"]], name)
-        return method(*(argument(field, message[field]) for field in METHODS[name]))
-
-    def shown(self, message: Json, result: Any) -> Json:
-        """Convert a result to its form in the protocol."""
-        return shape(message["do"], result, self.encode)
+    def call(self, message: Json) -> Any:
+        """Call one method of one store, and return its result."""
+        verb, number = message["do"], message["store"]
+        store = self.stores.pop(number) if verb == "close" else self.stores[number]
+        args = [argument(name, message[name]) for name in METHODS[verb]]
+        keywords = {name: message[name] for name in BY_NAME.get(verb, ())}
+        result = self.settle(getattr(store, verb)(*args, **keywords))
+        # A generator would read the store only later, where its errors are not the store's.
+        return list(result) if inspect.isgenerator(result) else result
 
     def settle(self, value: Any) -> Any:
         """Return the value, after awaiting it if necessary."""
@@ -228,51 +132,61 @@ class Adapter:
         async def wait() -> Any:
             return await value
 
-        if self.runner is None:
-            import asyncio
-
-            self.runner = asyncio.Runner()
+        self.runner = self.runner or asyncio.Runner()
         return self.runner.run(wait())
 
-    def close(self, store: Any) -> None:
-        if callable(getattr(store, "close", None)):
-            self.settle(store.close())
+    def parallel(self, plans: list[list[Json]]) -> list[list[Json]]:
+        """Run all plans at once, each in a thread."""
+        replies: list[list[Json]] = [[] for _ in plans]
+        barrier = threading.Barrier(len(plans))
 
-    def encode(self, value: Any) -> Json:
-        return encode(value)
+        def work(number: int) -> None:
+            barrier.wait()
+            replies[number] = [self.answer(call) for call in plans[number]]
 
-    def describe(self, problem: Exception, verb: str) -> dict[str, Json]:
-        """Convert an exception to an error of the protocol. In doubt, it is not definite."""
-        said = getattr(problem, "definite", None)
-        text = f"{type(problem).__name__}: {problem}"
-        code = getattr(problem, "code", None)
-        if isinstance(code, str):  # The exception names its own code.
-            found = {**error(code, text, said is True), "errno": getattr(problem, "errno", None)}
-        elif isinstance(problem, KeyError) and verb != "open":
-            found = error("closed", f"no such store or record: {text}", True)
-        elif isinstance(problem, TimeoutError):
-            found = error("lock_timeout", text, True)
-        elif isinstance(problem, OSError):
-            found = {**error("storage", text, said is True), "errno": problem.errno}
-        elif isinstance(problem, (ValueError, TypeError)) and said is not False:
-            found = error("bad_option" if verb == "open" else "refused", text, True)
-        else:
-            found = error("internal", text, False)
-        return {**found, "detail": "".join(traceback.format_exception(problem))[-4000:]}
+        threads = [threading.Thread(target=work, args=(it,)) for it in range(len(plans))]
+        for thread in threads:
+            thread.start()
+        for thread in threads:
+            thread.join()
+        return replies
+
+    def fork(self, plans: list[list[Json]], linger: bool) -> list[list[Json]]:
+        """Run the first plan in this process, and the second in a forked child."""
+        mine, theirs = plans
+        heard, told = os.pipe()
+        pid = os.fork()
+        if pid == 0:
+            self.child(theirs, told, linger)
+        os.close(told)
+        os.read(heard, 1)  # Wait for the child, so that both begin at the same time.
+        replies = [self.answer(call) for call in mine]
+        with os.fdopen(heard) as lines:
+            said = json.loads(lines.readline())
+        if not linger:
+            os.waitpid(pid, 0)
+        return [replies, said]
+
+    def child(self, calls: list[Json], told: int, linger: bool) -> NoReturn:
+        """Make the calls of the forked child, and exit. Never write to the adapter's output.
+
+        It must neither use nor close the event loop of its parent, whose descriptors it shares.
+        """
+        _parents_runner, self.runner = self.runner, None
+        try:
+            os.close(self.output)
+            os.write(told, b" ")
+            with os.fdopen(told, "w") as replies:
+                replies.write(json.dumps([self.answer(call) for call in calls]) + "\n")
+            if linger:  # Stay until the suite closes the input, or kills this process.
+                wait = select.poll()
+                wait.register(0, 0)
+                wait.poll()
+        finally:
+            os._exit(0)
 
 
-def end_with_input() -> None:
-    """End this process when the other end of its standard input is closed."""
-    # Some builds for macOS lack `poll`. The suite then kills us.
-    while not hasattr(select, "poll"):
-        time.sleep(60)
-    wait = select.poll()
-    wait.register(0, 0)
-    wait.poll()
-    os._exit(0)
-
-
-# --- values: JSON, but for objects with the key "$" -------------------------------------------
+# --- values are JSON, except for objects with the key "$" -----------------------------------------
 
 
 def argument(field: str, value: Json) -> Any:
@@ -281,19 +195,15 @@ def argument(field: str, value: Json) -> Any:
 
 def exception(value: Json) -> BaseException:
     """Build an exception with this class name. Without a message, its `__str__` raises."""
-    known = getattr(builtins, value["class"], None)
-    if isinstance(known, type) and issubclass(known, Exception) and value["message"] is not None:
-        return known(value["message"])
-    made = type(value["class"], (Exception,), {} if value["message"] is not None else MUTE)
-    problem: BaseException = made(value["message"])
+    name, message = value["class"], value["message"]
+    methods = {"__str__": _no_text} if message is None else {}
+    kind = getattr(builtins, name, None) or type(name, (Exception,), methods)
+    problem: BaseException = kind(message)
     return problem
 
 
 def _no_text(self: object) -> str:
     raise RuntimeError("this exception has no text")
-
-
-MUTE = {"__str__": _no_text}
 
 
 def decode(value: Json) -> Any:
@@ -303,66 +213,91 @@ def decode(value: Json) -> Any:
         return value
     if "$" not in value:
         return {key: decode(item) for key, item in value.items()}
-    if value["$"] == "bytes":
-        return base64.b64decode(value["data"])
-    if value["$"] == "pairs":
-        return {decode(key): decode(item) for key, item in value["pairs"]}
-    return object()  # The tag is "opaque", so no codec may be able to store this.
+    return base64.b64decode(value["data"]) if value["$"] == "bytes" else object()
 
 
-def encode(value: Any, other: Callable[[Any], Json] = lambda it: it) -> Json:
-    """Convert a value for JSON. `other` converts each plain value that needs no tag."""
+def encode(value: Any) -> Json:
+    """Convert a value for JSON. Raise TypeError or ValueError if it has no such form."""
     if isinstance(value, (list, tuple)):
-        return [encode(item, other) for item in value]
+        return [encode(item) for item in value]
+    if isinstance(value, Mapping):
+        return {str(key): encode(item) for key, item in value.items()}
     if isinstance(value, (bytes, bytearray)):
         return {"$": "bytes", "data": base64.b64encode(value).decode("ascii")}
-    if isinstance(value, dict):
-        if "$" in value or not all(isinstance(key, str) for key in value):
-            return {"$": "pairs", "pairs": encode(list(value.items()), other)}
-        return {key: encode(item, other) for key, item in value.items()}
-    if hasattr(value, "codec") and isinstance(getattr(value, "data", None), bytes):
-        data = base64.b64encode(value.data).decode("ascii")
-        return {"$": "undecodable", "codec": value.codec, "data": data}
-    return other(value)
+    if type(value) is object:
+        return {"$": "opaque"}
+    if not (value is None or isinstance(value, (str, int))):
+        json.dumps(value, allow_nan=False)
+    return value
 
 
-def shape(name: str, result: Any, encode: Callable[[Any], Json]) -> Json:
-    """Convert the result of the method `name` to its form in the protocol."""
-
-    def dead(record: Any) -> Json:
-        """Convert a dead task, which may be a mapping or an object with attributes."""
-        if isinstance(record, Mapping):
-            return {name: encode(record.get(name)) for name in FIELDS}
-        return {name: encode(getattr(record, name, None)) for name in FIELDS}
-
-    if name == "pending_tasks":
-        return [{"task_id": i, "task": encode(t), "publish_at": at} for i, t, at in result]
-    if name == "list_dead_tasks":
-        return [dead(it) for it in result]
-    if name == "find_dead_task":
-        return None if result is None else dead(result)
-    return encode(result)
+def shape(verb: str, result: Any) -> Json:
+    """Convert the result of a method to its form in the protocol."""
+    if verb in WITHOUT_RESULT or result is None:
+        return None
+    if verb == "pending_tasks":
+        return [encode({"task_id": i, "task": task, "publish_at": at}) for i, task, at in result]
+    if verb == "list_dead_tasks":
+        return [dead_task(it) for it in result]
+    return dead_task(result) if verb == "find_dead_task" else encode(result)
 
 
-# --- errors -----------------------------------------------------------------------------------
+def dead_task(record: Any) -> Json:
+    """Convert a dead task, which may be a mapping or an object with attributes."""
+    if isinstance(record, Mapping):
+        return {name: encode(record.get(name)) for name in DEAD_FIELDS}
+    return {name: encode(getattr(record, name, None)) for name in DEAD_FIELDS}
+
+
+# --- errors ---------------------------------------------------------------------------------------
+
+CODES = (
+    *("refused", "bad_option", "lock_timeout", "closed", "claim_lost"),
+    *("locked", "poisoned", "full", "unsupported"),
+)
+"""An exception may name one of these as its `code`. All of them mean that nothing has changed."""
+
+
+def describe(problem: Exception, verb: str) -> dict[str, Json]:
+    """Convert an exception to an error of the protocol. In doubt, it is not definite."""
+    code, said = getattr(problem, "code", None), getattr(problem, "definite", None)
+    text = text_of(problem)
+    if code in CODES and said is not False:
+        return error(code, text, True)
+    if isinstance(problem, TimeoutError) and said is not False:
+        return error("lock_timeout", text, True)
+    if isinstance(problem, OSError) or code in ("storage", "corrupt"):
+        return error("corrupt" if code == "corrupt" else "storage", text, said is True)
+    # A subclass, such as JSONDecodeError, may as well come from reading a damaged file.
+    is_invalid = type(problem) in (ValueError, TypeError, UnicodeEncodeError) or said is True
+    if isinstance(problem, (ValueError, TypeError)) and is_invalid and said is not False:
+        return error("bad_option" if verb == "open" else "refused", text, True)
+    return error("internal", text, False)
+
+
+def text_of(problem: Exception) -> str:
+    """Return the class and the message of an exception, and the place where it was raised."""
+    *_, (frame, line) = traceback.walk_tb(problem.__traceback__)
+    place = f"{os.path.basename(frame.f_code.co_filename)}:{line}"
+    return f"{type(problem).__name__}: {problem} (at {place})"
 
 
 def error(code: str, message: str, definite: bool) -> dict[str, Json]:
     return {"code": code, "message": message, "definite": definite}
 
 
-# --- lines ------------------------------------------------------------------------------------
+# --- lines ----------------------------------------------------------------------------------------
 
 
 def serve(adapter: Adapter) -> None:
     """Reply until the input ends. Whatever the backend prints goes to standard error."""
-    replies = os.fdopen(os.dup(1), "wb")
+    adapter.output = os.dup(1)
     os.dup2(2, 1)
-    adapter.output = replies.fileno()
-    for line in sys.stdin.buffer:
-        reply = json.dumps(adapter.answer(json.loads(line)), allow_nan=False)
-        replies.write(reply.encode("ascii") + b"\n")
-        replies.flush()
+    with open(0, "rb", closefd=False) as requests:
+        with open(adapter.output, "wb", closefd=False) as replies:
+            for line in requests:
+                replies.write(json.dumps(adapter.answer(json.loads(line))).encode() + b"\n")
+                replies.flush()
 
 
 def main(words: list[str]) -> int:

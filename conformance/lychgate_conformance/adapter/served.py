@@ -3,8 +3,8 @@
 Its command may contain {dir} for the data directory, {socket} for a Unix socket, and {port} for a
 port on 127.0.0.1. The backend finds the last two in LYCHGATE_SOCKET and LYCHGATE_PORT.
 
-One server runs during the whole run, for the cases that interrupt the client. A case that crashes
-the server has an address of its own, and starts the server there once for each crash state.
+One server runs during the whole run, for the scenarios that interrupt the client. A scenario that
+crashes the server has an address of its own, and starts the server there for each crash state.
 """
 
 from __future__ import annotations
@@ -24,16 +24,15 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from lychgate_conformance.adapter.session import START_LIMIT_S
-from lychgate_conformance.verdict import AdapterError, UsageError
+from lychgate_conformance.errors import AdapterError, UsageError
+from lychgate_conformance.scratch import memory_directory
 
 _WARDEN = Path(__file__).with_name("warden.py")
+START_LIMIT_S = 60.0
 _STOP_LIMIT_S = 20.0
 _LOOK_S = 0.01
 _PATIENCE_S = 10.0
 """A server that has started before gets this long, and ten times what its slowest start took."""
-_MEMORY_BYTES_MIN = 1 << 30
-"""The directories of servers go into /dev/shm if it has this much room."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,11 +85,7 @@ class ServerPlace:
 
     def __init__(self, command: ServerCommand) -> None:
         self.command = command
-        roomy = os.access("/dev/shm", os.W_OK) and (
-            shutil.disk_usage("/dev/shm").free > _MEMORY_BYTES_MIN
-        )
-        made = tempfile.mkdtemp(prefix="lychgate-server-", dir="/dev/shm" if roomy else None)
-        self.base = Path(made).resolve()
+        self.base = memory_directory("lychgate-server-")
         self.directory = self.base / "data"
         with socket.create_server(("127.0.0.1", 0)) as probe:
             self._port = int(probe.getsockname()[1])
@@ -100,9 +95,10 @@ class ServerPlace:
         self._warden: subprocess.Popen[str] | None = None
 
     @property
-    def prefix(self) -> tuple[str, ...]:
-        """Return the arguments in front of a backend's command that tell it this address."""
-        return ("env", *(f"{name}={value}" for name, value in self.environment.items()))
+    def prepared(self) -> Path:
+        """Return the directory that the set-up command has left."""
+        assert self.command.prepared is not None, "the set-up comes first"
+        return self.command.prepared
 
     def filled(self, words: Sequence[str]) -> list[str]:
         values = {"{dir}": str(self.directory), "{socket}": self._socket, "{port}": str(self._port)}
@@ -226,12 +222,11 @@ def serving(command: ServerCommand, problem_of_use: Callable[[], str]) -> Iterat
     Raises AdapterError if the server does not start, ends by itself, does not stop, or leaves
     processes behind.
     """
-    assert command.prepared is not None, "the set-up comes first"
     place = ServerPlace(command)
     before = {name: os.environ[name] for name in place.environment if name in os.environ}
     os.environ.update(place.environment)
     try:
-        shutil.copytree(command.prepared, place.directory, symlinks=True)
+        shutil.copytree(place.prepared, place.directory, symlinks=True)
         place.start()
         if problem := place.wait_until(problem_of_use):
             raise AdapterError(f"the server did not start: {problem}")

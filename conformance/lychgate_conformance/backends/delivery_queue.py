@@ -44,18 +44,18 @@ class CodedError(Exception):
         super().__init__(f"{type(cause).__name__}: {cause}")
         self.code = next((code for kind, code in _CODES if isinstance(cause, kind)), "internal")
         self.definite = cause.definite
-        self.errno: int | None = getattr(cause, "errno", None)
 
 
 class Engine:
     """This queue uses the time that the suite sets, or else the system's clock."""
 
-    claims: ClassVar[Mapping[str, object]] = {
+    capabilities: ClassVar[Mapping[str, object]] = {
         "profile": "delivery",
         "survives_host_crash": True,
         "uses_path": True,
         "limits": True,
-        "disk_bound": True,
+        "bounded_leases": True,
+        "private_files": True,
     }
 
     def __init__(self, path: str, now_ms: int | None = None, **limits: Any) -> None:
@@ -127,10 +127,6 @@ class Engine:
             }
             for it in self._do("items")
         ]
-
-    def stats(self) -> dict[str, int]:
-        counts: dict[str, int] = self._do("stats")
-        return counts
 
     def recover(self) -> None:
         self._do("recover")

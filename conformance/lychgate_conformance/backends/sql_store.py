@@ -1,12 +1,12 @@
 """The backends `sqlite`, `postgres` and `mariadb` let the suite test the SQL backend.
 
-A real worker sees only the tasks that it has claimed, whereas the cases expect that any process
+A real worker sees only the tasks that it has claimed, whereas the suite expects that any process
 sees every pending task. So here tasks have no owner, `pending_tasks` lists them all without
 claiming any, and `add_dead_task` does not remove the pending task. The statements, the pool and the
 errors are those of the real backend. Claims and leases have their own tests in `model_tests/sql`.
 `any_text` is false, because ids are limited to 255 bytes (Q2).
 
-    sqlite      one database file in the case's directory
+    sqlite      one database file in the run's directory
     postgres    LYCHGATE_SQL_URL names the server; each directory and prefix is a schema there
     mariadb     the same, and a schema is a database
 """
@@ -29,7 +29,7 @@ from lychgate.sql.driver import Connection
 from lychgate.sql.options import driver_of
 from lychgate.sql.rows import dead_row, shown, stored_id
 from lychgate.sql.schema import apply
-from lychgate_conformance.verdict import UsageError
+from lychgate_conformance.errors import UsageError
 
 SERVER = "LYCHGATE_SQL_URL"
 RUN = "LYCHGATE_SQL_RUN"
@@ -39,11 +39,13 @@ RUN = "LYCHGATE_SQL_RUN"
 class SqlStore(Sql):
     """Every process sees every task, and no process owns any."""
 
-    claims: ClassVar[Mapping[str, object]] = {
+    capabilities: ClassVar[Mapping[str, object]] = {
         "fsync_policy": "always",
         "pending_scope": "all",
         "any_text": False,
         "survives_host_crash": True,
+        "multi_thread": True,
+        "fork_safe": True,
     }
 
     def set_running(self, running: bool) -> None:
@@ -77,21 +79,23 @@ class SqlStore(Sql):
 class SqliteStore(SqlStore):
     """The store is a file below its path, with the two files that SQLite keeps beside it."""
 
-    claims: ClassVar[Mapping[str, object]] = {**SqlStore.claims, "uses_path": True}
+    capabilities: ClassVar[Mapping[str, object]] = {**SqlStore.capabilities, "uses_path": True}
+
+    def __init__(self, path: str, prefix: str = "", fsync_frequency: float = 0.0) -> None:
+        """Open a store in a file of this directory, and create its tables."""
+        directory = os.path.abspath(path)
+        make_directory(OsFs(), directory)  # SQLite does not fsync the entry of this directory.
+        url = f"sqlite:///{directory}/{check_prefix(prefix)}tasks.db"
+        apply(driver_of(url, os.path.abspath))
+        super().__init__(url)
 
 
-def sqlite(path: str, prefix: str = "", fsync_frequency: float = 0.0) -> SqlStore:
-    """Open a store in a file of this directory, and create its tables."""
-    directory = os.path.abspath(path)
-    make_directory(OsFs(), directory)  # SQLite does not fsync the entry of this directory.
-    url = f"sqlite:///{directory}/{check_prefix(prefix)}tasks.db"
-    apply(driver_of(url, os.path.abspath))
-    return SqliteStore(url)
+class PostgresStore(SqlStore):
+    """The store is a schema on a PostgreSQL server."""
 
-
-def postgres(path: str, prefix: str = "", fsync_frequency: float = 0.0) -> SqlStore:
-    """Open a store in a PostgreSQL schema that is named after the directory and the prefix."""
-    return SqlStore(postgres_url(_server("postgresql"), path, prefix))
+    def __init__(self, path: str, prefix: str = "", fsync_frequency: float = 0.0) -> None:
+        """Open a store in a PostgreSQL schema that is named after the directory and the prefix."""
+        super().__init__(postgres_url(_server("postgresql"), path, prefix))
 
 
 def postgres_url(server: str, path: str, prefix: str) -> str:
@@ -110,17 +114,20 @@ def postgres_url(server: str, path: str, prefix: str) -> str:
     return url
 
 
-def mariadb(path: str, prefix: str = "", fsync_frequency: float = 0.0) -> SqlStore:
-    """Open a store in a MariaDB database that is named after the directory and the prefix."""
-    server, schema = _server("mariadb"), _schema(path, prefix)
-    connection = driver_of(server, str).connect()
-    try:
-        connection.change(f"CREATE SCHEMA IF NOT EXISTS {schema}")
-    finally:
-        connection.close()
-    url = urlsplit(server)._replace(path=f"/{schema}").geturl()
-    apply(driver_of(url, str))
-    return SqlStore(url)
+class MariadbStore(SqlStore):
+    """The store is a database on a MariaDB server."""
+
+    def __init__(self, path: str, prefix: str = "", fsync_frequency: float = 0.0) -> None:
+        """Open a store in a MariaDB database that is named after the directory and the prefix."""
+        server, schema = _server("mariadb"), _schema(path, prefix)
+        connection = driver_of(server, str).connect()
+        try:
+            connection.change(f"CREATE SCHEMA IF NOT EXISTS {schema}")
+        finally:
+            connection.close()
+        url = urlsplit(server)._replace(path=f"/{schema}").geturl()
+        apply(driver_of(url, str))
+        super().__init__(url)
 
 
 def _server(scheme: str) -> str:

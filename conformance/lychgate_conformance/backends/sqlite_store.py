@@ -79,13 +79,12 @@ class Rollback:
     """This store uses a rollback journal."""
 
     pragmas: ClassVar[tuple[str, ...]] = ("journal_mode = DELETE", "synchronous = EXTRA")
-    claims: ClassVar[Mapping[str, object]] = {
+    capabilities: ClassVar[Mapping[str, object]] = {
         "pending_scope": "all",
         "fsync_policy": "always",
         "survives_host_crash": True,
         "uses_path": True,
-        "multi_thread": False,
-        "fork_safe": False,
+        "private_files": True,
         "any_text": False,
     }
 
@@ -152,6 +151,6 @@ class Wal(Rollback):
 
 
 class RollbackFull(Rollback):
-    """This store has SQLite's default setting. Do not copy it, because it fails level 3."""
+    """This store has SQLite's default setting. Do not copy it, because it can lose tasks."""
 
     pragmas: ClassVar[tuple[str, ...]] = ("journal_mode = DELETE", "synchronous = FULL")

@@ -6,7 +6,7 @@ The catalogue consists of the `.txt` files of this package and, in a checkout, o
     @ lychgate.core.dead_letters disk
 
     no-fsync: Acknowledges a dead task that is only in the page cache.
-      scenario add-dead
+      suite power-cut add-dead lost
       in DeadLetters.add
       - self._fs.fsync(live)
       + pass
@@ -17,6 +17,7 @@ The catalogue consists of the `.txt` files of this package and, in a checkout, o
   confines the edits after it to one function or class.
 - `+` lines without a `-` override methods of the backend's class, and may call `super()`.
 - Any other line is a note, whose first word is its key. Notes say which check must notice the bug.
+  The note `suite` has the kind of interruption, the scenario, and the effect that must be reported.
 """
 
 from __future__ import annotations
@@ -24,23 +25,18 @@ from __future__ import annotations
 import functools
 import inspect
 import re
-import shutil
 import subprocess
-import sys
 import tempfile
 from collections.abc import Iterator, Mapping
-from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
+from contextlib import ExitStack, contextmanager, nullcontext
 from dataclasses import dataclass, field
 from importlib import import_module
 from itertools import groupby
 from pathlib import Path
 from textwrap import indent
-from types import ModuleType
 
-from lychgate_conformance.adapter.resolve import Factory, resolve
-from lychgate_conformance.adapter.session import Command
+from lychgate_conformance.adapter.resolve import resolve
 from lychgate_conformance.mutants.edits import Edit, edited, replaced
-from lychgate_conformance.mutants.engine import patched_disk
 
 _INSTALLED = Path(__file__).parent
 _HOME = _INSTALLED.parents[1]
@@ -85,28 +81,6 @@ class Mutant:
         overrides = (indent(it.new, "    ") for it in edits if not it.old)
         return text + "".join(f"\n\nclass {name}({name}):\n{it}\n" for it in overrides)
 
-    @property
-    def kills(self) -> tuple[str, ...]:
-        """Return the cases that must fail on the mutant."""
-        return tuple(self.notes.get("cases", "").split())
-
-    @property
-    def spec(self) -> str:
-        """Return the name by which any process can load a mutant in Python."""
-        return f"{__package__}:{self.name}"
-
-    @property
-    def factory(self) -> Factory:
-        return _loaded(self)
-
-    def surroundings(self) -> AbstractContextManager[object]:
-        """Return a context that runs the server of the mutant, if it needs one."""
-        return nullcontext() if self.program else getattr(self.factory, "serving", nullcontext)()
-
-    def command(self, place: Path) -> Command:
-        program, *words = self._build(place)
-        return Command((shutil.which(program) or program, *words))
-
     @contextmanager
     def running(self) -> Iterator[str | tuple[str, ...]]:
         """Plant the bug, and yield the name of the backend or the command of its adapter.
@@ -127,20 +101,6 @@ class Mutant:
             return self.program, str(file)
         subprocess.run(["cc", "-w", "-o", binary, str(file)], check=True)
         return (binary,)
-
-
-@functools.cache
-def _loaded(mutant: Mutant) -> Factory:
-    """Execute the edited source as a module of its own, and return its class."""
-    [place] = mutant.places
-    if mutant.backend == "disk":
-        file = Path(inspect.getfile(import_module(place)))
-        return patched_disk(mutant.name, file, mutant.source(place))
-    module = ModuleType(f"{__package__}.{mutant.name}")
-    sys.modules[module.__name__] = module  # `dataclass` looks the module up there.
-    exec(compile(mutant.source(place), f"<{mutant.name}>", "exec"), module.__dict__)
-    factory: Factory = getattr(module, mutant.backend.partition(":")[2])
-    return factory
 
 
 @contextmanager

@@ -81,18 +81,20 @@ class Listener:
         poll.register(fds[0], select.POLLIN)
         try:
             while poll.poll()[0][1] & select.POLLIN:  # Otherwise all its processes have ended.
-                self._receive(fds[0])
+                if (held := receive(fds[0])) is not None:
+                    self._handle(held)
         finally:
             os.close(fds[0])
 
-    def _receive(self, listener: int) -> None:
-        asked = bytearray(_ASKED.size)
-        try:
-            fcntl.ioctl(listener, _RECEIVE, asked)
-        except OSError as error:
-            # The calling thread has ended meanwhile.
-            if error.errno in (errno.ENOENT, errno.EINTR):
-                return
-            raise
-        request, tid, _, number, _, _, *args = _ASKED.unpack(asked)
-        self._handle(HeldCall(tid, number, args, listener, request))
+
+def receive(listener: int) -> HeldCall | None:
+    """Return the call that waits at a listener, or None if its thread has ended meanwhile."""
+    asked = bytearray(_ASKED.size)
+    try:
+        fcntl.ioctl(listener, _RECEIVE, asked)
+    except OSError as error:
+        if error.errno in (errno.ENOENT, errno.EINTR):
+            return None
+        raise
+    request, tid, _, number, _, _, *args = _ASKED.unpack(asked)
+    return HeldCall(tid, number, args, listener, request)

@@ -108,7 +108,7 @@ class MapWatcher:
 
     def __init__(self, world: Path) -> None:
         self._world = f"{world}/"
-        known = syscalls.numbers(failing=True)
+        known = syscalls.numbers()
         self._names = {number: name for number, (name, _) in known.items() if name in _STOPS}
         column = platform.machine() != "x86_64"
         self._names |= {numbers[column]: name for name, numbers in _MORE_STOPS.items()}

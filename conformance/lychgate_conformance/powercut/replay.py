@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -237,21 +237,6 @@ class Replayer:
                 hidden[path] = tail
         groups = groups_of(it.inode for it in tree.values())
         return CrashState(tuple(tree), tuple(contents), groups, hidden, modes)
-
-    def disk_at(self, at: int, inodes: Collection[int] | None = None) -> Recorder:
-        """Return the disk as all processes saw it at a moment, or only some of its inodes."""
-        disk, cut = Recorder(self.disk.unit), Cut(at)
-        disk.log, disk.writes, disk.nodes = self.disk.log[:at], self.disk.writes, {}
-        shown = self.disk.nodes if inodes is None else inodes
-        for number in sorted(shown):
-            named = ((it, self.inode_of((number, it), cut)) for it in sorted(self.names[number]))
-            content = self.content(self._image(number, cut, set()))
-            disk.nodes[number] = replace(
-                self.disk.nodes[number],
-                data=bytearray(content if isinstance(content, bytes) else b""),
-                entries={name: it for name, it in named if it is not None and it in shown},
-            )
-        return disk
 
 
 def calls(log: Sequence[MicroOp]) -> Iterator[tuple[int, int]]:

@@ -6,14 +6,14 @@ import errno
 import os
 from typing import BinaryIO
 
-from lychgate_conformance.verdict import NotMeasured
+from lychgate_conformance.errors import NotTested
 
 UNWRITTEN_MAX = 32 << 20
 """Every crash state holds all bytes of its files, also those that were only reserved, so we refuse
 files with more unwritten bytes than this."""
 
 
-class TooMuchReserved(NotMeasured):
+class TooMuchReserved(NotTested):
     """A file is far larger than the data in it, so its crash states would take too long."""
 
     def __init__(self, name: str, size: int) -> None:

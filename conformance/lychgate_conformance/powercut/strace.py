@@ -12,19 +12,21 @@ faster, but works only for a command that strace itself starts.
 from __future__ import annotations
 
 import functools
+import os
 import re
 import shutil
+import subprocess
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from lychgate_conformance.verdict import NotMeasured
+from lychgate_conformance.errors import NotTested
 
 STRING_BYTES_MAX = 64 * 1024 * 1024
 """strace truncates longer strings. A caller that needs their bytes then gets a TraceError."""
 
 
-class RecordingError(NotMeasured):
+class RecordingError(NotTested):
     """A recording does not say what happened to the files."""
 
     def __str__(self) -> str:
@@ -38,6 +40,21 @@ class TraceError(RecordingError):
 def strace_path() -> str | None:
     """Return the path of strace, or None if it is not installed."""
     return shutil.which("strace")
+
+
+def need_strace() -> None:
+    """Raise NotTested unless strace is installed and can trace a process here."""
+    path = strace_path()
+    if path is None:
+        raise NotTested(
+            "strace is not installed, so power cuts cannot be tested. Install it, for example with "
+            "`apt install strace`. It runs only on Linux."
+        )
+    tried = subprocess.run(
+        [path, "-qq", "-e", "trace=none", "-o", os.devnull, "true"], capture_output=True, text=True
+    )
+    if tried.returncode:
+        raise NotTested(f"strace cannot trace here: {tried.stderr.strip()[:200]}")
 
 
 def options(

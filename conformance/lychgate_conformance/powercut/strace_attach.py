@@ -7,8 +7,8 @@ import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 
+from lychgate_conformance.errors import NotTested
 from lychgate_conformance.powercut import strace
-from lychgate_conformance.verdict import NotMeasured
 
 
 class Attached:
@@ -28,7 +28,7 @@ class Attached:
             said = self._process.stderr.readline()
             if "attached" not in said:
                 self.end()
-                raise NotMeasured(f"strace cannot attach to a running process: {said.strip()}")
+                raise NotTested(f"strace cannot attach to a running process: {said.strip()}")
 
     def let_go(self) -> None:
         """Detach, and let the process go on alone. The trace is complete when this returns."""

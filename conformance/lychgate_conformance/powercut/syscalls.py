@@ -1,13 +1,13 @@
 """Lists the calls at which a worker can be paused: their numbers, and which arguments name a file.
 
-strace knows calls by name, but our own tracer needs their numbers, which depend on the machine. The
-table covers x86-64, and the generic numbers that Linux uses on 64-bit ARM and RISC-V. On any other
-machine, level 5 is NOT MEASURED.
+strace knows calls by name, but a seccomp filter needs their numbers, which depend on the machine.
+The table covers x86-64, and the generic numbers that Linux uses on 64-bit ARM and RISC-V. On any
+other machine, the suite cannot hold system calls.
 
 A call counts if one of its files is below the directory of the stores. Calls that only read count
-too, because level 5 tests what another worker may change between two of them. Calls that concern
+too, because a pause tests what another worker may change between two of them. Calls that concern
 only the descriptor (`lseek`, `F_GETFD`) do not count. If the store lies behind a connection, the
-calls of `ON_CONNECTIONS` count, on any stream socket whose peer has a name.
+calls of `SENDS` and `RECEIVES` count, on any stream socket whose peer has a name.
 """
 
 from __future__ import annotations
@@ -74,17 +74,12 @@ _TABLE: dict[str, tuple[Files, int, int | None]] = {
     "statx": (_AT, 332, 291),
     "openat2": (_AT, 437, 437),
     "faccessat2": (_AT, 439, 439),
-    "connect": (_FD, 42, 203),
     "sendto": (_FD, 44, 206),
     "recvfrom": (_FD, 45, 207),
     "sendmsg": (_FD, 46, 211),
     "recvmsg": (_FD, 47, 212),
-    "shutdown": (_FD, 48, 210),
     "recvmmsg": (_FD, 299, 243),
     "sendmmsg": (_FD, 307, 269),
-}
-
-_ALSO_FAILING: dict[str, tuple[Files, int, int | None]] = {
     "mmap": (((4, None),), 9, 222),
     "chmod": (_PATH, 90, None),
     "fchmod": (_FD, 91, 52),
@@ -93,28 +88,23 @@ _ALSO_FAILING: dict[str, tuple[Files, int, int | None]] = {
     "fchown": (_FD, 93, 55),
     "fchownat": (_AT, 260, 54),
     "syncfs": (_FD, 306, 267),
-    "socket": ((), 41, 198),
 }
-"""Level 4 also makes these calls fail, but no worker is paused at them."""
 
 SENDS = frozenset(("write", "writev", "sendto", "sendmsg", "sendmmsg"))
 RECEIVES = frozenset(("read", "readv", "recvfrom", "recvmsg", "recvmmsg"))
-ON_CONNECTIONS = SENDS | RECEIVES | {"connect", "shutdown", "close"}
-"""A client makes these calls on its connection. `poll` is left out, because it only waits."""
 
 _GENERIC = ("aarch64", "riscv64")
 
 
-def numbers(machine: str = "", *, failing: bool = False) -> dict[int, tuple[str, Files]]:
+def numbers(machine: str = "") -> dict[int, tuple[str, Files]]:
     """Map the number of each call to its name and files. An unknown machine has no calls."""
     machine = machine or platform.machine()
-    table = {**_TABLE, **_ALSO_FAILING} if failing else _TABLE
     if machine == "x86_64":
-        return {number: (name, files) for name, (files, number, _) in table.items()}
+        return {number: (name, files) for name, (files, number, _) in _TABLE.items()}
     if machine in _GENERIC:
         return {
             number: (name, files)
-            for name, (files, _, number) in table.items()
+            for name, (files, _, number) in _TABLE.items()
             if number is not None
         }
     return {}
@@ -122,4 +112,4 @@ def numbers(machine: str = "", *, failing: bool = False) -> dict[int, tuple[str,
 
 def files_of(name: str) -> Files:
     """Return which arguments of a call name its files."""
-    return (_TABLE.get(name.replace("mknod", "mkdir")) or _ALSO_FAILING[name])[0]
+    return _TABLE[name.replace("mknod", "mkdir")][0]

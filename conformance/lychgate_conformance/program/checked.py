@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from itertools import chain, islice
 
+from lychgate_conformance.errors import NotTested
 from lychgate_conformance.powercut.fix import Blame, Fix, blame, can_happen, prove, suggest
 from lychgate_conformance.powercut.listing import Coverage, Identities, Listing, moments_of
 from lychgate_conformance.powercut.models import FILE_SYSTEMS, PORTABLE, Model
@@ -23,7 +24,6 @@ from lychgate_conformance.program.checker import CommandChecker, Question
 from lychgate_conformance.program.findings import CrashVerdict, Finding, Outcome, short, some
 from lychgate_conformance.program.record import ProgramRun
 from lychgate_conformance.program.rule import changed_files
-from lychgate_conformance.verdict import NotMeasured
 
 STATES = 1000
 """By default, a checker sees the basic states of every moment, and this many other states."""
@@ -43,7 +43,7 @@ def judge_by(
 ) -> CrashVerdict:
     """Show the crash states of a run to a checker: at most `most` of them, if that is given.
 
-    Raises NotMeasured if the checker cannot tell a bad state from a good one.
+    Raises NotTested if the checker cannot tell a bad state from a good one.
     """
     verdict = CrashVerdict()
 
@@ -57,9 +57,9 @@ def judge_by(
         return verdict.complete(run)
     last = checked.question(Cut(len(run.replay.disk.log)))
     if problem := checker.problem(last):
-        raise NotMeasured(f"the checker rejects the files even without a power cut: {problem}")
+        raise NotTested(f"the checker rejects the files even without a power cut: {problem}")
     if real := sorted(checker.real_files_opened(last).intersection(checked.paths)):
-        raise NotMeasured(
+        raise NotTested(
             f"the checker opens the real {some(real)} in {run.files}, and not the crash state. "
             "Make it use relative paths or, with --stays, the `path` of each request"
         )
@@ -172,7 +172,7 @@ class _Checked:
         for kind, cuts in islice(kinds.items(), _KINDS_MAX):
             simplest = min(cuts, key=lambda it: (it.tear is not None, it.at, len(it.lost)))
             if not self.checker.problem(self.question(simplest)):
-                raise NotMeasured(
+                raise NotTested(
                     f"the checker said {self.problem_of(simplest)!r} about a crash state, and then "
                     "accepted it. Two copies of the checker run at a time, so make sure that "
                     "they share no files and no ports"

@@ -25,11 +25,11 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import IO, NamedTuple, TypeVar
 
-from lychgate_conformance.blackbox.checker import memory_directory
+from lychgate_conformance.errors import NotTested
 from lychgate_conformance.powercut.state import CrashState, Symlink
 from lychgate_conformance.powercut.strace import Syscall, descriptor_of
 from lychgate_conformance.program.record import trace_checker
-from lychgate_conformance.verdict import NotMeasured
+from lychgate_conformance.scratch import memory_directory
 
 _T = TypeVar("_T")
 
@@ -105,7 +105,7 @@ class CommandChecker:
         try:
             return value, answer.result(LIMIT_S if self._stays else None)
         except TimeoutError as error:
-            raise NotMeasured(
+            raise NotTested(
                 f"the checker did not reply within {LIMIT_S:g} s. With --stays it must write one "
                 "line for each state, and flush its output"
             ) from error
@@ -139,8 +139,8 @@ class CommandChecker:
             )
         except OSError as error:
             if error.errno != errno.E2BIG:
-                raise NotMeasured(f"the checker cannot be started: {error}") from error
-            raise NotMeasured(
+                raise NotTested(f"the checker cannot be started: {error}") from error
+            raise NotTested(
                 "the program has printed more than LYCHGATE_REPORTED can hold. Choose fewer lines "
                 "with --success, or keep the checker running with --stays"
             ) from error
@@ -213,7 +213,7 @@ def _last_words(process: subprocess.Popen[bytes], output: IO[bytes]) -> str:
     output.seek(0)
     lines = output.read().decode("utf-8", "replace").strip().splitlines()
     if process.returncode == -signal.SIGKILL:
-        raise NotMeasured(
+        raise NotTested(
             f"the checker was killed, or did not end within {LIMIT_S:g} s. If a program that hangs "
             "counts as damage, let the checker start it with `timeout`"
         )

@@ -2,7 +2,7 @@
 
 A command runs under strace. A function runs in this process, to which strace attaches meanwhile.
 A line on standard output is a report, and so is the exit code 0, or the function's return. If the
-recorder cannot follow a call, it raises `NotMeasured` with the reason, and there is no verdict.
+recorder cannot follow a call, it raises `NotTested` with the reason, and there is no verdict.
 """
 
 from __future__ import annotations
@@ -24,8 +24,8 @@ from fnmatch import fnmatchcase
 from functools import cached_property
 from pathlib import Path, PurePosixPath
 
-from lychgate_conformance.blackbox.strace_adapter import need_strace
 from lychgate_conformance.capabilities import SHARED_MEMORY
+from lychgate_conformance.errors import NotTested
 from lychgate_conformance.powercut import strace
 from lychgate_conformance.powercut.calls import RAW, RECORDED
 from lychgate_conformance.powercut.descriptors import Inherited, inherited_by
@@ -40,9 +40,8 @@ from lychgate_conformance.powercut.recording import (
 )
 from lychgate_conformance.powercut.replay import Replayer
 from lychgate_conformance.powercut.state import CrashState
-from lychgate_conformance.powercut.strace import Event
+from lychgate_conformance.powercut.strace import Event, need_strace
 from lychgate_conformance.powercut.strace_attach import Attached, family
-from lychgate_conformance.verdict import NotMeasured
 
 BYTES_MAX = 256 * 1024 * 1024
 """The files of a directory may hold this many bytes, because all are read before the run."""
@@ -150,7 +149,7 @@ def run_command(
         )
     except Unexplained as error:
         advice = "If another process writes that file, leave it out with --ignore"
-        raise NotMeasured(f"{error}. {advice}") from error
+        raise NotTested(f"{error}. {advice}") from error
     return ProgramRun(recording, files, is_ignored, exit_code, bool(mapped))
 
 
@@ -285,11 +284,11 @@ def _before(files: Path) -> CrashState:
         paths = [Path(at, name) for at, _, names in os.walk(files) for name in names]
         sizes = {it: it.lstat().st_size for it in paths}
         if sum(sizes.values()) > BYTES_MAX:
-            raise NotMeasured(
+            raise NotTested(
                 f"the files in {files} hold more than {BYTES_MAX >> 20} MiB, and the largest is "
                 f"{max(sizes, key=sizes.__getitem__).relative_to(files)}. "
                 "Name a directory that holds little more than the program's own files"
             )
         return snapshot(files)
     except (Unexplained, OSError) as error:
-        raise NotMeasured(f"not all files in {files} can be read: {error}") from error
+        raise NotTested(f"not all files in {files} can be read: {error}") from error

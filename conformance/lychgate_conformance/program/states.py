@@ -12,7 +12,7 @@ import warnings
 from collections.abc import Callable, Generator, Iterator, Sequence
 from pathlib import Path
 
-from lychgate_conformance.blackbox.checker import memory_directory
+from lychgate_conformance.errors import NotTested
 from lychgate_conformance.powercut.fix import blame, file_systems, suggest
 from lychgate_conformance.powercut.listing import Identities, Listing, moments_of
 from lychgate_conformance.powercut.models import VERDICT_MODELS
@@ -23,7 +23,7 @@ from lychgate_conformance.program.checked import STATES, changes_that_matter
 from lychgate_conformance.program.checker import moved
 from lychgate_conformance.program.findings import Finding, Outcome, finding_lines, some
 from lychgate_conformance.program.record import ProgramRun, run_function
-from lychgate_conformance.verdict import NotMeasured
+from lychgate_conformance.scratch import memory_directory
 
 _log = logging.getLogger(__name__)
 
@@ -111,7 +111,7 @@ def crash_states(
     out. With `after_return`, power is cut only after `action` has returned. `model` and `ignore`
     are those of `lychgate crash`.
 
-    Needs strace on Linux. Raises `NotMeasured` if the calls cannot be recorded or change no file
+    Needs strace on Linux. Raises `NotTested` if the calls cannot be recorded or change no file
     in the directory, and whatever `action` raises.
     """
     if model not in VERDICT_MODELS:
@@ -120,7 +120,7 @@ def crash_states(
         )
     run = run_function(action, Path(files), ignore)
     if not run.replay.changes:
-        raise NotMeasured(f"the function changed no file in {run.files}")
+        raise NotTested(f"the function changed no file in {run.files}")
     if elsewhere := [it for it in run.recording.elsewhere if not run.is_ignored(it)]:
         _log.warning("the crash states leave out %s, outside %s", some(elsewhere), run.files)
     return StateDirectories(run, model, after_return, most)

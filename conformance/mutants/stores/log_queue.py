@@ -30,7 +30,7 @@ LOG_BYTES_MAX = 1_000
 class LogQueue(DurableCalls):
     """This queue has one log and a lock file."""
 
-    claims: ClassVar[Mapping[str, object]] = {
+    capabilities: ClassVar[Mapping[str, object]] = {
         "profile": "delivery",
         "survives_host_crash": True,
         "uses_path": True,

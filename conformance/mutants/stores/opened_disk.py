@@ -7,19 +7,22 @@ import os
 from contextlib import suppress
 
 from lychgate_conformance.backends.disk_worker import Disk
-from lychgate_conformance.cases.support.disk_files import is_wal
+
+
+def is_wal(name: str, prefix: str) -> bool:
+    return name.startswith(f"{prefix}0-")
 
 
 class OpenedDisk(Disk):
-    """This disk backend calls a hook before it opens its files, and another one afterwards."""
+    """This disk backend adopts the orphans when it opens, with a hook before and after that."""
 
     def __init__(
         self, path: str = "storage", prefix: str = "deferred-", fsync_frequency: float = 0.5
     ) -> None:
         self.directory, self.prefix = os.path.abspath(path), prefix
-        self.data = os.path.join(self.directory, f"{prefix}dead_tasks-0")
         self.before_open()
         super().__init__(path, prefix, fsync_frequency)
+        super().pending_tasks()
         self.after_open()
 
     def before_open(self) -> None:

@@ -23,6 +23,7 @@ from lychgate_conformance.backends.sqlite_store import dead_record
 
 _LOCK_TRIES, _LOCK_PAUSE_S = 2000, 0.005
 _CHUNK_BYTES = 4096
+_LOG_BYTES_MAX = 2_000_000
 
 
 def _sealed(body: bytes) -> bytes:
@@ -47,13 +48,14 @@ class OriginalWal:
 
     def __init__(self, start: str, fsync_frequency: float) -> None:
         self._start, self._frequency = start, fsync_frequency
-        self.tasks: dict[str, bytes] = {}
         logs = [log for name in sorted(glob.glob(f"{start}0-*")) if (log := self._locked(name))]
-        for log in logs:  # Bug: a removal in one log also removes the same id of an earlier log.
-            self._replay(log)
-        self._log = logs[0] if logs else self._create()
-        if logs[1:]:
-            self._replace(logs)
+        self._log, *self._old_logs = logs or [self._create()]
+        # Bug: an adopted log stays until the timer deletes it. If this process ends before that,
+        # the next one copies the log again, and tasks that were removed meanwhile come back.
+        for log in self._old_logs:
+            log.seek(0)
+            self._log.write(log.read())
+        self.tasks()
 
     def _locked(self, name: str) -> BufferedRandom | None:
         log = open(name, "a+b")
@@ -75,26 +77,32 @@ class OriginalWal:
             if (log := self._locked(name)) is not None:
                 return log
 
-    def _replay(self, log: BufferedRandom) -> None:
+    def tasks(self) -> dict[str, bytes]:
+        """Read the log, and return the line of each task that waits."""
+        tasks: dict[str, bytes] = {}
         # Bug: an unfinished last line stays, and the next line is joined to it.
-        log.seek(0)
-        for line in log:
+        self._log.seek(0)
+        for line in self._log:
             # Bug: a line of exactly 12 bytes raises IndexError, and so stops every start.
             if len(line) < 12 or line[12] != ord(":") or (body := _body(line)) is None:
                 continue
             task_id = json.loads(body[4:])[0]
-            self.tasks.pop(task_id, None)
+            tasks.pop(task_id, None)
             if body.startswith(b"add"):
-                self.tasks[task_id] = line
+                tasks[task_id] = line
+        return tasks
 
     def add(self, task_id: str, task: object, publish_at: float | None) -> None:
-        line = _sealed(b"add:" + json.dumps([task_id, task, publish_at], allow_nan=False).encode())
-        self._append(line)
-        self.tasks[task_id] = line
+        body = json.dumps([task_id, task, publish_at], allow_nan=False).encode()
+        self._append(_sealed(b"add:" + body))
 
     def remove(self, task_id: str) -> None:
         self._append(_sealed(b"rem:" + json.dumps([task_id]).encode()))
-        self.tasks.pop(task_id, None)
+        if self._log.tell() > _LOG_BYTES_MAX:
+            lines = self.tasks().values()
+            self._old_logs.append(self._log)
+            self._log = self._create()
+            self._append(b"".join(lines))
 
     def _append(self, line: bytes) -> None:
         self._log.write(line)  # Bug: the call returns while the line is in the process's buffer.
@@ -103,35 +111,29 @@ class OriginalWal:
 
     def sync(self) -> None:
         self._log.flush()
+        # Bug: after a failed fsync, a later one reports success for data that is not durable.
         os.fsync(self._log.fileno())
 
-    def rotate(self) -> None:
-        self._replace([self._log])
-
-    def _replace(self, old_logs: list[BufferedRandom]) -> None:
-        """Copy the waiting tasks to a new log, and delete the old ones."""
-        # Bug: if a call fails here, an old log stays, and its tasks come back after their removal.
-        self._log = self._create()
-        self._log.writelines(self.tasks.values())
+    def clean_up(self) -> None:
+        """Delete the logs whose lines an adoption or a rotation has copied, if there are any."""
         self.sync()
-        for log in old_logs:
+        while self._old_logs:
+            log = self._old_logs.pop()
             log.close()  # Bug: a process that starts now takes over a log that is then deleted.
             with suppress(FileNotFoundError):
                 os.unlink(log.name)  # Bug: a power cut may bring the log and its tasks back.
 
     def close(self) -> None:
         with self._log:
-            self.sync()
+            self.clean_up()
 
 
 class OriginalDisk:
     """This has the seven methods, and implements the dead-letter store."""
 
-    claims: ClassVar[Mapping[str, object]] = {
+    capabilities: ClassVar[Mapping[str, object]] = {
         "survives_host_crash": True,
         "uses_path": True,
-        "multi_thread": False,
-        "fork_safe": False,
     }
 
     def __init__(self, path: str, prefix: str, fsync_frequency: float) -> None:
@@ -155,15 +157,15 @@ class OriginalDisk:
         self._wal.remove(task_id)
 
     def pending_tasks(self) -> list[tuple[Any, ...]]:
-        return [tuple(json.loads(line[13:])) for line in self._wal.tasks.values()]
+        return [tuple(json.loads(line[13:])) for line in self._wal.tasks().values()]
 
     def sync(self) -> None:
         """Do what the timer for fsyncs does."""
         self._wal.sync()
 
     def tick(self, now: float) -> None:
-        """Do what the timer for rotations does."""
-        self._wal.rotate()
+        """Do what the timers do."""
+        self._wal.clean_up()
 
     def close(self) -> None:
         with self._lock:

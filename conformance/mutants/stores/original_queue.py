@@ -1,7 +1,8 @@
 """This is IoTSharp's DurableDeliveryQueue as its README describes it, as a subject for the suite.
 
 It counts retries, rejects a long reason, gives no receipts and cannot list its items. None of that
-is a bug. Comments that begin with "Bug" mark the two that its implementation had in December 2026.
+is a bug. Comments that begin with "Bug" mark the two that its implementation had in December 2026,
+and a third, about a failed fsync, which we have seen only in this copy.
 """
 
 from __future__ import annotations
@@ -56,7 +57,7 @@ def _write(path: Path, mode: str, data: bytes) -> None:
 class OriginalQueue:
     """This queue has a segmented log of events, which it compacts when the log is full."""
 
-    claims: ClassVar[Mapping[str, object]] = {
+    capabilities: ClassVar[Mapping[str, object]] = {
         "profile": "delivery",
         "survives_host_crash": True,
         "uses_path": True,
@@ -132,6 +133,7 @@ class OriginalQueue:
             if not is_last:
                 raise QueueError("corrupt", f"{segment.name} is incomplete")
             os.truncate(segment, at)
+        # Bug: after a failed fsync, this one succeeds although the data never reaches the disk.
         _write(segment, "ab", b"")
         self._sizes.append(at)
         return records

@@ -29,7 +29,6 @@ from contextlib import contextmanager, suppress
 from typing import Any, ClassVar, TypeVar
 
 from lychgate_conformance.backends.sqlite_store import dead_record
-from lychgate_conformance.harness.store import Dead
 
 _PLACE = "LYCHGATE_REMOTE"
 State = dict[str, Any]
@@ -78,11 +77,9 @@ class RemoteError(OSError):
 class RemoteStore:
     """This backend keeps its store on the server."""
 
-    claims: ClassVar[Mapping[str, object]] = {
+    capabilities: ClassVar[Mapping[str, object]] = {
         "fsync_policy": "always",
         "pending_scope": "all",
-        "multi_thread": False,
-        "fork_safe": False,
     }
 
     def __init__(self, path: str, prefix: str = "", fsync_frequency: float = 0.0) -> None:
@@ -191,10 +188,12 @@ class RemoteStore:
     def list_dead_tasks(self, limit: int | None = None, offset: int = 0) -> list[Any]:
         last = None if limit is None else offset + limit
         dead = self.transact(lambda state: state["dead"])
-        return [Dead(**it) for it in dead[offset:last]]
+        return list(dead[offset:last])
 
     def find_dead_task(self, task_id: str) -> Any:
-        return next((it for it in reversed(self.list_dead_tasks()) if it.task_id == task_id), None)
+        return next(
+            (it for it in reversed(self.list_dead_tasks()) if it["task_id"] == task_id), None
+        )
 
     def remove_dead_tasks(self, task_ids: Iterable[str]) -> int:
         gone = set(task_ids)

@@ -27,11 +27,9 @@ class Switch:
     effect: str
     """These sentences say what goes wrong, and why."""
     mutant: Mutant
-    """This patch of the core lacks the step. It names the conformance case that catches it."""
-    suite_says: str = ""
-    """These words are in the message of that case. A test requires them."""
-    no_case: str = ""
-    """These sentences say why no conformance case catches the patch."""
+    """This patch of the core lacks the step. Its note `suite` says how the suite catches it."""
+    no_scenario: str = ""
+    """These sentences say why the conformance suite cannot catch the patch."""
     machine_model: str = ""
     """If this names a correct model, the switch shows how the Hypothesis machine fails on it."""
 

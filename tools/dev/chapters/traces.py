@@ -8,7 +8,6 @@ from itertools import accumulate
 
 from dev.chapters import evidence, excerpts, file_systems
 from dev.chapters.chapter import Chapter, Switch
-from lychgate_conformance.harness.case import case_of
 from lychgate_tools.page import from_dead_letter
 from lychgate_tools.page.from_dead_letter import MODULE_PATH, Behaviour
 from lychgate_tools.page.trace import Excerpt, Step, Trace
@@ -72,14 +71,15 @@ def consequences(switch: Switch) -> Consequences:
         counterexample=counterexample(switch.model),
         shrunk=failure.get("steps", ()),
         error=failure.get("error", ""),
-        suite=switch.no_case or _case(switch),
+        suite=switch.no_scenario or _scenario(switch),
     )
 
 
-def _case(switch: Switch) -> str:
-    [case] = map(case_of, switch.mutant.kills)
+def _scenario(switch: Switch) -> str:
+    """Say how the suite catches a switch. The test of the mutants requires exactly that."""
+    kind, scenario, effect = switch.mutant.notes["suite"].split()
     return (
-        f"The conformance case `{case.id}` ({case.title}) fails on a backend with this gap, and "
-        f"its message says `{switch.suite_says}`. To see that, run "
-        f"`lychgate conform --mutant {switch.name} --case {case.id}`."
+        f"The conformance suite finds this gap in its scenario `{scenario}`, and reports the "
+        f"effect `{effect}`. To see the whole finding, run "
+        f"`lychgate conform --mutant {switch.name} --only {kind} --scenario {scenario}`."
     )

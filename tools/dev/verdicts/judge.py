@@ -7,19 +7,16 @@ table cannot be green while one of the three checks has failed.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from enum import Enum
 from typing import Any, NamedTuple
 
 from dev.verdicts.protocols import MODEL, MODELS, PROTOCOLS, Protocol
-from lychgate_conformance.harness.case import case_of
-from lychgate_conformance.verdict import Verdict as CaseVerdict
 from lychgate_tools.ui import counted
 
 Report = Mapping[str, Any]
 
 CHECKS = ("TLC", "Hypothesis machine", "conformance suite")
-LAST_LEVEL_WITHOUT_STRACE = 1
 
 
 class Status(Enum):
@@ -73,7 +70,6 @@ class Reports(NamedTuple):
     tlc: Report | None
     machine: Report | None
     suite: Report | None
-    has_strace: bool
 
 
 _NO_REPORT = Verdict([Finding(Status.NOT_CHECKED, "This check ended without a report.")])
@@ -81,14 +77,14 @@ _NO_REPORT = Verdict([Finding(Status.NOT_CHECKED, "This check ended without a re
 
 def rows(reports: Reports) -> list[Row]:
     """Return a row for each protocol, and one for everything else."""
-    tlc, machine, suite, has_strace = reports
+    tlc, machine, suite = reports
     return [
         Row(
             protocol,
             (
                 _tlc(protocol, tlc) if tlc else _NO_REPORT,
                 _machine(protocol, machine) if machine else _NO_REPORT,
-                _suite(protocol, suite, has_strace) if suite else _NO_REPORT,
+                _suite(protocol, suite) if suite else _NO_REPORT,
             ),
         )
         for protocol in (*PROTOCOLS, None)
@@ -202,45 +198,41 @@ def _machine(protocol: Protocol | None, report: Report) -> Verdict:
 # --- the conformance suite --------------------------------------------------------------------
 
 
-def _suite(protocol: Protocol | None, report: Report, has_strace: bool) -> Verdict:
-    results = {result["id"]: result for result in report["results"]}
+def _suite(protocol: Protocol | None, report: Report) -> Verdict:
+    guarantees = {it["kind"]: it for it in report["guarantees"]}
     if protocol is None:
-        others = _other_cases(report)
-        findings = [_case(name, results.get(name), has_strace) for name in others]
-        if not report["complete"]:
-            findings.append(Finding(Status.NOT_CHECKED, "The suite stopped before its last case."))
-        return _condensed(findings, "case", "passed")
-    findings = [_case(name, results.get(name), has_strace) for name in protocol.cases]
-    return Verdict(findings, counted(len(findings), "case"))
+        return _other_sweeps(guarantees)
+    findings = [_sweep(guarantees[kind], name) for kind, name in protocol.sweeps]
+    tallies = (guarantees[kind]["scenarios"].get(name, {}) for kind, name in protocol.sweeps)
+    return Verdict(findings, counted(sum(it.get("passed", 0) for it in tallies), "run"))
 
 
-def _other_cases(report: Report) -> Iterator[str]:
-    """Yield the chosen cases of no protocol, except those that do not apply to the backend."""
-    own = {name for protocol in PROTOCOLS for name in protocol.cases}
-    verdicts = {result["id"]: result["verdict"] for result in report["results"]}
-    for name in dict.fromkeys([*verdicts, *report["selection"]["cases"]]):
-        if name not in own and verdicts.get(name) != CaseVerdict.NOT_SUPPORTED.value:
-            yield name
+def _other_sweeps(guarantees: Mapping[str, Report]) -> Verdict:
+    """Judge the scenarios of no protocol, and what the suite says about a guarantee as a whole."""
+    own = {sweep for protocol in PROTOCOLS for sweep in protocol.sweeps}
+    findings = []
+    for kind, guarantee in guarantees.items():
+        tallies = guarantee["scenarios"]
+        others = (name for name, it in tallies.items() if it["passed"] or it["failed"])
+        findings += [_sweep(guarantee, name) for name in others if (kind, name) not in own]
+        if guarantee["verdict"] == "failed" and not any(it["failed"] for it in tallies.values()):
+            findings.append(Finding(Status.FAILED, f"The guarantee `{kind}` has failed."))
+        if guarantee["due"] and guarantee["reason"]:
+            sentence = f"`{kind}` was not tested in full: {guarantee['reason']}"
+            findings.append(Finding(Status.NOT_CHECKED, sentence))
+    return _condensed(findings, "test", "passed")
 
 
-def _case(name: str, result: Report | None, has_strace: bool) -> Finding:
-    case = case_of(name)
-    subject = f"`{name}` ({case.title})"
-    if result is None:
-        needs_strace = case.level > LAST_LEVEL_WITHOUT_STRACE and not has_strace
-        reason = ", because strace is not installed" if needs_strace else ""
-        return Finding(Status.NOT_CHECKED, f"{subject} did not run{reason}.")
-    message = result["message"].partition("\n")[0]
-    match CaseVerdict(result["verdict"]):
-        case CaseVerdict.PASS:
-            sample = " on a sample" if result["partial"] else ""
-            return Finding(Status.PASSED, f"{subject} passed{sample}.")
-        case CaseVerdict.FAIL:
-            return Finding(Status.FAILED, f"{subject} failed: {message}")
-        case other:
-            return Finding(
-                Status.NOT_CHECKED, f"{subject} has no result ({other.value}): {message}"
-            )
+def _sweep(guarantee: Report, name: str) -> Finding:
+    """Say what one kind of interruption has done to one scenario."""
+    subject = f"The scenario `{name}` with `{guarantee['kind']}`"
+    tally = guarantee["scenarios"].get(name, {})
+    if failed := tally.get("failed"):
+        return Finding(Status.FAILED, f"{subject} failed in {counted(failed, 'run')}.")
+    if passed := tally.get("passed"):
+        return Finding(Status.PASSED, f"{subject} passed {counted(passed, 'run')}.")
+    reason = guarantee["reason"] or "none of its runs could be judged"
+    return Finding(Status.NOT_CHECKED, f"{subject} was not tested: {reason}")
 
 
 # --- words ------------------------------------------------------------------------------------

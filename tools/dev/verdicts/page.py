@@ -16,6 +16,7 @@ from lychgate_conformance import frame
 from lychgate_tools.check.spec_dir import given_spec
 from lychgate_tools.page import draw, from_dead_letter
 from lychgate_tools.tlc.values import parse
+from lychgate_tools.ui import counted
 
 _STYLE = Path(__file__).with_name("page.css").read_text(encoding="utf-8")
 _LOOKS = {
@@ -129,7 +130,7 @@ def _counterexample(result: Report, tlc: Report, broken: str = "") -> str:
 
 
 def _failures(reports: Reports) -> Iterator[str]:
-    """Yield the evidence for each real failure: a trace, a shrunk example or a case's message."""
+    """Yield the evidence for each real failure: a trace, a shrunk example or a finding."""
     if reports.tlc and (result := _result(MODEL, reports.tlc)) and result["trace"]:
         title = draw.marked_up(f"`{MODEL}` {result['verdict']}")
         yield f'<h2 class="bad">{title}</h2>{_counterexample(result, reports.tlc)}'
@@ -137,9 +138,10 @@ def _failures(reports: Reports) -> Iterator[str]:
         if row["failure"]:
             title = "The Hypothesis machine has found a difference"
             yield _failure(title, row["failure"], command_of(row))
-    for case in reports.suite["results"] if reports.suite else ():
-        if case["verdict"] == "fail":
-            yield _failure(f"`{case['id']}` has failed", case["message"], case["replay"])
+    for finding in reports.suite["findings"] if reports.suite else ():
+        title = f"The scenario `{finding['name']}` has failed with `{finding['kind']}`"
+        lines = (finding["text"], finding["cause"], *finding["history"], *finding["fix"])
+        yield _failure(title, "\n".join(filter(None, lines)), finding["command"])
 
 
 def _failure(title: str, evidence: str, command: str) -> str:
@@ -156,9 +158,10 @@ def _omissions(reports: Reports, left_out: str) -> Iterator[str]:
                 f"The Hypothesis machine took {row['taken']:,} of {row['edges']:,} edges of "
                 f"`{row['model']}`. `./dev walk {row['model']}` takes them all."
             )
-    for case in reports.suite["results"] if reports.suite else ():
-        if case["partial"]:
-            yield f"`{case['id']}` tried only a sample: {case['partial']}."
+    for it in reports.suite["guarantees"] if reports.suite else ():
+        if it["left_out"]:
+            strikes = counted(it["left_out"], "interruption")
+            yield f"For `{it['kind']}`, the suite took a sample, and left out {strikes}."
 
 
 def _part(part: Part) -> str:

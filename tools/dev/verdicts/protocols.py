@@ -1,4 +1,4 @@
-"""The five protocols, each with the models, actions and conformance cases that check it."""
+"""The five protocols, each with the models, actions and scenarios that check it."""
 
 from __future__ import annotations
 
@@ -19,7 +19,8 @@ class Protocol(NamedTuple):
     """This design breaks the protocol on purpose, so TLC must find a counterexample."""
     actions: tuple[str, ...]
     """The actions in the protocol's section of DeadLetter.tla."""
-    cases: tuple[str, ...]
+    sweeps: tuple[tuple[str, str], ...]
+    """The conformance suite tries these kinds of interruption on these scenarios."""
 
 
 PROTOCOLS = (
@@ -30,7 +31,7 @@ PROTOCOLS = (
         detailed_model="MCLock",
         broken_model="DeadLetterBrokenNoLock",
         actions=("Lock", "TimeOut", "Unlock", "ReadFlag", "SetFlag", "ClearFlag"),
-        cases=("L1-RACE-001", "L5-ADD-001", "L5-REM-001"),
+        sweeps=(("pause", "add-dead"), ("pause", "remove-dead"), ("power-cut", "others-repeat")),
     ),
     Protocol(
         name="Tail repair",
@@ -39,7 +40,7 @@ PROTOCOLS = (
         detailed_model="MCDeadTasks",
         broken_model="DeadLetterBrokenNoRepair",
         actions=("Repair",),
-        cases=("L0-DMG-004", "L2-CUT-001"),
+        sweeps=(("kill", "add-dead"), ("error", "add-dead"), ("power-cut", "add-large")),
     ),
     Protocol(
         name="Append",
@@ -48,7 +49,7 @@ PROTOCOLS = (
         detailed_model="MCDeadTasks",
         broken_model="DeadLetterBrokenNoFsync",
         actions=("Write", "Fsync"),
-        cases=("L1-KILL-002", "L3-DLQ-001"),
+        sweeps=(("calls", "add-dead"), ("power-cut", "add-dead")),
     ),
     Protocol(
         name="Compaction by rename",
@@ -57,7 +58,7 @@ PROTOCOLS = (
         detailed_model="MCDeadTasks",
         broken_model="DeadLetterBrokenNoFsyncDir",
         actions=("Copy", "FsyncCopy", "Rename", "FsyncDir"),
-        cases=("L1-KILL-003", "L3-DLQ-002"),
+        sweeps=(("kill", "remove-dead"), ("power-cut", "remove-dead")),
     ),
     Protocol(
         name="Handoff",
@@ -66,7 +67,7 @@ PROTOCOLS = (
         detailed_model="Wal",
         broken_model="DeadLetterBrokenReleaseFirst",
         actions=("Enqueue", "Release", "TakeOver", "Adopt"),
-        cases=("L1-KILL-001", "L2-CUT-004", "L3-HANDOFF-001", "L4-MOVE-001"),
+        sweeps=(("kill", "adopt"), ("pause", "adopt"), ("power-cut", "remove-task")),
     ),
 )
 

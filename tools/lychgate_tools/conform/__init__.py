@@ -1,1 +1,1 @@
-"""Authors of a backend run the conformance suite here, and replay its failures."""
+"""Authors of a backend run the conformance suite here."""

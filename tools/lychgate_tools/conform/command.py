@@ -7,143 +7,121 @@ prints or writes the report.
 from __future__ import annotations
 
 import argparse
-import json
 import os
-import re
+import shlex
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
+from textwrap import shorten
 
-from lychgate_conformance import AdapterError, Options, Report, Target, UsageError
-from lychgate_conformance import run as run_cases
-from lychgate_conformance.adapter.adapter_errors import PAGE
+from lychgate_conformance import suite
+from lychgate_conformance.adapter.replies import PAGE
 from lychgate_conformance.adapter.resolve import BUILT_IN
 from lychgate_conformance.adapter.served import server_command
-from lychgate_conformance.blackbox.schedule import Schedule
-from lychgate_conformance.capabilities import PROFILES
-from lychgate_conformance.harness.target import on_server
+from lychgate_conformance.adapter.worker import BUSY_FACTOR, CALL_LIMIT_S
+from lychgate_conformance.backend import Target
+from lychgate_conformance.capabilities import CHOICES, Capabilities, parse
+from lychgate_conformance.errors import AdapterError, UsageError
+from lychgate_conformance.examples import EXAMPLES
+from lychgate_conformance.finding import Kind
+from lychgate_conformance.models import model_for
+from lychgate_conformance.mutants import catalogue
+from lychgate_conformance.options import Options
 from lychgate_conformance.powercut.models import PORTABLE, VERDICT_MODELS
-from lychgate_conformance.runner.html import as_html
-from lychgate_conformance.runner.junit import as_junit
-from lychgate_conformance.runner.known_failures import read_expected
-from lychgate_conformance.runner.options import select
-from lychgate_conformance.runner.report import as_json, as_text
-from lychgate_conformance.runner.smoke import ADAPTER, smoke
-from lychgate_tools.conform import listing
-from lychgate_tools.conform.target import (
-    CODES,
-    adapter_command,
-    add_target_arguments,
-    capabilities_of,
-    errors_in_words,
-    known_case,
-    load,
-    replay_words,
-    shown_by,
-    spec_of,
-    surroundings,
-    writable_path,
-)
+from lychgate_conformance.report.data import as_json, as_junit
+from lychgate_conformance.report.known import read_known
+from lychgate_conformance.report.text import as_text
 from lychgate_tools.options import duration, positive
-from lychgate_tools.ui import ExitCode, Progress, UserError, print_json
+from lychgate_tools.sql_server import server_for
+from lychgate_tools.ui import ExitCode, Progress, UserError, named, print_json, table
+
+_OTHER_BACKENDS = "package.module:factory, or -- COMMAND of an adapter"
 
 EXAMPLE = f"""lychgate conform disk
-  lychgate conform shop.storage:make_backend --level 0 --report reports
-  lychgate conform disk --case L1-KILL-007 --seed 3
-  lychgate conform delivery --level 3
-  lychgate conform --mutant first-wins
-  lychgate conform disk --level 3 --model ext4
+  lychgate conform shop.storage:make_backend --known known.txt --junit conform.xml
+  lychgate conform disk --only power-cut --model ext4
+  lychgate conform disk --only kill --scenario 'task:a | done:a | pending'
+  lychgate conform --mutant first-wins --only calls
   lychgate conform shop.jobs:Jobs --server 'redis-server --unixsocket {{socket}} --dir {{dir}}'
-  lychgate conform --list --level 1
-  lychgate conform --level 0 -- node my_adapter.mjs
+  lychgate conform -- node my_adapter.mjs
 
 A factory is called with path, prefix and fsync_frequency, and returns an object with the seven
 methods add_task, remove_task, pending_tasks, add_dead_task, list_dead_tasks, find_dead_task and
-remove_dead_tasks. Its attribute `claims` declares its capabilities. An adapter is a program in any
-language that speaks the adapter protocol. Try `lychgate smoke` on it first. The protocol is in
+remove_dead_tasks. Its attribute `capabilities` says what the suite tests. An adapter is a program
+in any language that speaks the protocol in
 {PAGE}
 
-{CODES}"""
+exit codes:
+  0 no finding   1 a finding   2 a declared guarantee was not tested
+  3 the adapter or the suite failed   4 the command line is wrong"""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    add_target_arguments(parser, BUILT_IN)
-    parser.add_argument(
-        "--level", metavar="N", type=int, action="append", default=[], help="run only this level"
-    )
-    parser.add_argument(
-        "--case", metavar="ID", action="append", default=[], help="run only this case"
-    )
-    parser.add_argument(
-        "--skip", metavar="ID=REASON", action="append", default=[], help="do not run this case"
-    )
-    parser.add_argument(
+    parser.set_defaults(adapter=None)
+    add = parser.add_argument
+    add("backend", nargs="*", help=f"{', '.join(BUILT_IN)}, {_OTHER_BACKENDS}")
+    add("--mutant", metavar="NAME", help="test one of our backends with a deliberate bug")
+    add(
         "--capability",
         metavar="NAME=VALUE",
         action="append",
         default=[],
         help="override a capability that the backend declares",
     )
-    parser.add_argument(
-        "--seed", metavar="N", type=int, default=0, help="seed of all random choices (default: 0)"
+    add(
+        "--only",
+        metavar="KIND",
+        choices=[it.value for it in Kind],
+        action="append",
+        default=[],
+        help="try only this kind of interruption: %(choices)s",
     )
-    parser.add_argument(
-        "--budget",
-        metavar="DURATION",
-        type=duration,
-        help="take larger samples while time is left, and start no case after this time",
-    )
-    parser.add_argument(
-        "--expect", metavar="FILE", help="list of known failures, written by `lychgate expect`"
-    )
-    parser.add_argument(
-        "--allow-unmeasured",
-        action="store_true",
-        help="do not fail if a capability cannot be measured on this machine",
-    )
-    parser.add_argument(
-        "--quick", action="store_true", help="run a few representative cases for each guarantee"
-    )
-    parser.add_argument(
-        "--jobs",
+    add("--scenario", metavar="TEXT", default="", help="play only this scenario: a name or a text")
+    add(
+        "--samples",
         metavar="N",
         type=positive,
-        default=_processors(),
-        help="run N cases at a time (default: one for each processor, here %(default)s)",
+        default=1,
+        help="take N times larger samples of scenarios, strikes and crash states",
     )
-    parser.add_argument(
+    add("--seed", metavar="N", type=int, default=0, help="seed of the samples (default: 0)")
+    add(
         "--model",
         choices=VERDICT_MODELS,
         default=PORTABLE.name,
         help="try only what a power cut may do on this file system "
         "(default: everything that POSIX allows)",
     )
-    parser.add_argument(
+    add("--known", metavar="FILE", help="these failures do not fail the run; one on each line")
+    add("--fail-fast", action="store_true", help="stop at the first failure")
+    add(
+        "--jobs",
+        metavar="N",
+        type=positive,
+        default=_processors(),
+        help="play N scenarios at a time (default: one for each processor, here %(default)s)",
+    )
+    add(
+        "--call-limit",
+        metavar="DURATION",
+        type=duration,
+        default=CALL_LIMIT_S,
+        help="a call hangs if it sleeps this long; a start may take six times as long "
+        "(default: %(default)gs)",
+    )
+    add(
         "--server",
         metavar="COMMAND",
         help="start the store's server, and crash it too; the command has {dir}, and {socket} or "
         "{port}, which the backend finds in LYCHGATE_SOCKET and LYCHGATE_PORT",
     )
-    parser.add_argument(
-        "--server-setup", metavar="COMMAND", help="run this once to prepare an empty {dir}"
-    )
-    parser.add_argument(
-        "--server-user", metavar="NAME", help="if you are root, run the server as this user"
-    )
-    parser.add_argument("--fail-fast", action="store_true", help="stop at the first failure")
-    parser.add_argument(
-        "--report", metavar="DIR", help="write reports to this directory: JSON, text, JUnit, HTML"
-    )
-    parser.add_argument(
-        "--schedule",
-        metavar="TEXT",
-        default="",
-        help="run only this schedule of a level 5 case",
-    )
-    parser.add_argument("--list", action="store_true", help="show the cases and the mutants")
-    parser.add_argument(
-        "--profile", choices=sorted(PROFILES), help="with --list: only the cases of this profile"
-    )
+    add("--server-setup", metavar="COMMAND", help="run this once to prepare an empty {dir}")
+    add("--server-user", metavar="NAME", help="if you are root, run the server as this user")
+    add("--path", metavar="DIR", type=Path, help="create the stores here (default: in memory)")
+    add("--junit", metavar="FILE", help="also write the report as JUnit XML")
+    add("--list", action="store_true", help="show the scenarios and the mutants")
 
 
 def _processors() -> int:
@@ -154,109 +132,91 @@ def _processors() -> int:
 
 def run(args: argparse.Namespace) -> int:
     if args.list:
-        return listing.run(args)
-    if args.profile:
-        raise UserError("--profile works only with --list", ExitCode.USAGE)
-    with errors_in_words(args.debug):
-        spec = "" if args.adapter is not None else spec_of(args)
-        with surroundings(spec):
-            return _conform(args)
+        _list(args.json)
+        return ExitCode.OK
+    try:
+        return _conform(args)
+    except UsageError as error:
+        raise UserError(str(error), ExitCode.USAGE) from error
+    except AdapterError as error:
+        raise UserError(str(error), ExitCode.FAULT) from error
 
 
 def _conform(args: argparse.Namespace) -> int:
-    capabilities, options = capabilities_of(args.capability), _options(args)
-    select(options)  # This reports an unknown name before anything is started.
-    server = server_command(args.server, args.server_setup, args.server_user, args.start_limit)
-    if server is None:
-        if not args.case:
-            _smoke(args, options)
-        return _report(args, load(args, capabilities), options)
-    with on_server(server, lambda: load(args, capabilities)) as target:
-        if not args.case:
-            _smoke(args, options)
-        return _report(args, target, options)
+    options = Options(
+        kinds=tuple(args.only),
+        scenario=args.scenario,
+        samples=args.samples,
+        seed=args.seed,
+        model=args.model,
+        known={} if args.known is None else read_known(Path(args.known)),
+        jobs=args.jobs,
+        fail_fast=args.fail_fast,
+    )
+    if args.junit:
+        _write(Path(args.junit), "")  # A bad path must show before the run, and not after it.
+    with _target(args) as target, Progress("conform", unit="sweeps") as progress:
 
+        def show(done: int, total: int, last: str) -> None:
+            progress.total = total
+            progress.update(done, last)
 
-def _report(args: argparse.Namespace, target: Target, options: Options) -> int:
-    total = len(select(replace(options, profile=target.capabilities.profile)))
-    with Progress("conform", total, "cases") as progress:
-        report = run_cases(target, options, shown_by(progress))
-    if args.report:
-        _write(report, Path(args.report))
+        report = suite.run(target, options, show)
+    if args.junit:
+        _write(Path(args.junit), as_junit(report))
     if args.json:
         print_json(as_json(report))
     else:
-        print(as_text(report, debug=args.debug))
-    if not report.complete:
-        raise KeyboardInterrupt
-    return int(report.exit_code)
+        print(as_text(report))
+    return report.exit_code
 
 
-def _smoke(args: argparse.Namespace, options: Options) -> None:
-    """End the run if the adapter breaks the protocol, before a case blames the backend."""
-    command = adapter_command(args)
-    if command is None:
-        return
-    for it in smoke(command, options.call_limit_s, options.path).outcomes:
-        if it.verdict == ADAPTER:
-            raise AdapterError(f"the adapter breaks the protocol: {it.message}", it.stderr)
+@contextmanager
+def _target(args: argparse.Namespace) -> Iterator[Target]:
+    """Give the backend that the command line names, while the server that it needs is running."""
+    if sum(map(bool, (args.backend, args.mutant, args.adapter))) != 1:
+        raise UsageError(f"name one backend: a built-in one such as disk, {_OTHER_BACKENDS}")
+    if len(args.backend) > 1:
+        raise UsageError(
+            f"an adapter's command must follow --, as in: -- {shlex.join(args.backend)}"
+        )
+    start_limit_s = args.call_limit * BUSY_FACTOR
+    server = server_command(args.server, args.server_setup, args.server_user, start_limit_s)
+    target = Target("", dict(map(parse, args.capability)), server, args.call_limit, args.path)
+    if args.adapter:
+        yield replace(target, program=tuple(args.adapter))
+    elif args.mutant:
+        mutant = named("mutant", args.mutant, catalogue())
+        if not mutant.backend:
+            raise UsageError(f"the mutant {mutant.name} is in no backend that the suite can test")
+        with mutant.running() as program:
+            yield replace(target, program=program, named_by=("--mutant", mutant.name))
+    else:
+        if os.getcwd() not in sys.path:
+            sys.path.insert(0, os.getcwd())  # The user's `package.module` may be here.
+        with server_for(args.backend[0]):
+            yield replace(target, program=args.backend[0])
 
 
-def _options(args: argparse.Namespace) -> Options:
-    skip = {}
-    for text in args.skip:
-        case_id, equals, reason = text.partition("=")
-        if not reason.strip():
-            raise UsageError(f"--skip takes a case and the reason: --skip {case_id}=REASON")
-        skip[known_case(case_id)] = reason.strip()
-    if args.schedule:
-        _check_schedule(args)
-    expected = {} if args.expect is None else read_expected(Path(args.expect))
-    return Options(
-        levels=tuple(args.level),
-        case_ids=tuple(map(known_case, args.case)),
-        skip=skip,
-        seed=args.seed,
-        path=writable_path(args.path),
-        replay_options=replay_words(args),
-        call_limit_s=args.call_limit,
-        budget_s=args.budget,
-        expected=expected,
-        unmeasured_ok=args.allow_unmeasured,
-        jobs=args.jobs,
-        fail_fast=args.fail_fast,
-        quick=args.quick,
-        model=args.model,
-        schedule=args.schedule,
-        probe=not (args.case or args.level or args.quick or args.server),
-    )
-
-
-def _check_schedule(args: argparse.Namespace) -> None:
-    """Raise UsageError unless there is one case of level 5 and a valid schedule."""
-    if len(args.case) != 1 or not known_case(args.case[0]).startswith("L5-"):
-        raise UsageError("--schedule needs exactly one --case of level 5")
+def _write(file: Path, text: str) -> None:
     try:
-        Schedule.of(args.schedule)
-    except ValueError as error:
-        raise UsageError(f"--schedule: {error}") from error
-
-
-def _write(report: Report, directory: Path) -> None:
-    """Write the report in its four forms, to files that are named after the backend."""
-    base = Path(report.command[-1]).name if report.command else report.backend
-    name = re.sub(r"[^A-Za-z0-9._-]+", "-", f"conform-{base}")
-    contents = {
-        ".json": json.dumps(as_json(report), indent=2) + "\n",
-        ".txt": as_text(report) + "\n",
-        ".xml": as_junit(report),
-        ".html": as_html(report),
-    }
-    try:
-        directory.mkdir(parents=True, exist_ok=True)
-        for suffix, content in contents.items():
-            data = content.encode("utf-8", "backslashreplace")
-            (directory / f"{name}{suffix}").write_bytes(data)
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(text, encoding="utf-8")
     except OSError as error:
         raise UserError(f"the report cannot be written: {error}", ExitCode.FAULT) from error
-    print(f"report: {directory / name}.json, .txt, .xml, .html", file=sys.stderr)
+
+
+def _list(as_data: bool) -> None:
+    """Print the scenarios that are interrupted, the examples, and the mutants."""
+    listed: dict[str, dict[str, str]] = {}
+    for profile in CHOICES["profile"]:
+        scenarios = model_for(Capabilities(profile), ("clock",)).scenarios
+        listed[f"{profile} scenario"] = {
+            name: shorten(str(it), 150) for name, it in scenarios.items()
+        }
+    listed["example"] = {name: it.play.__doc__ or "" for name, it in EXAMPLES.items()}
+    listed["mutant"] = {name: it.bug for name, it in catalogue().items() if it.backend}
+    if as_data:
+        print_json(listed)
+    else:
+        print("\n\n".join(table((title, "text"), rows.items()) for title, rows in listed.items()))

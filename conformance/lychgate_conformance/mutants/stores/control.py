@@ -17,7 +17,6 @@ from contextlib import contextmanager
 from typing import Any, ClassVar
 
 from lychgate_conformance.backends.sqlite_store import dead_record
-from lychgate_conformance.harness.store import Dead
 
 _SCHEMA = """
 CREATE TABLE IF NOT EXISTS tasks (id TEXT PRIMARY KEY, task TEXT NOT NULL, publish_at REAL);
@@ -31,7 +30,13 @@ CREATE INDEX IF NOT EXISTS dead_id ON dead (id);
 class Control:
     """This backend keeps its tasks in one SQLite file."""
 
-    claims: ClassVar[Mapping[str, object]] = {"pending_scope": "all", "uses_path": True}
+    capabilities: ClassVar[Mapping[str, object]] = {
+        "pending_scope": "all",
+        "uses_path": True,
+        "private_files": True,
+        "multi_thread": True,
+        "fork_safe": True,
+    }
 
     def __init__(
         self, path: str = "storage", prefix: str = "deferred-", fsync_frequency: float = 0.5
@@ -99,13 +104,13 @@ class Control:
         query = "SELECT record FROM dead ORDER BY place LIMIT ? OFFSET ?"
         with self.transaction() as db:
             rows = db.execute(query, (-1 if limit is None else limit, offset)).fetchall()
-        return [Dead(**json.loads(record)) for (record,) in rows]
+        return [json.loads(record) for (record,) in rows]
 
     def find_dead_task(self, task_id: str) -> Any:
         query = "SELECT record FROM dead WHERE id = ? ORDER BY place DESC LIMIT 1"
         with self.transaction() as db:
             row = db.execute(query, (self.key(task_id),)).fetchone()
-        return None if row is None else Dead(**json.loads(row[0]))
+        return None if row is None else json.loads(row[0])
 
     def remove_dead_tasks(self, task_ids: Iterable[str]) -> int:
         found = 0
@@ -123,12 +128,6 @@ class Control:
 
     def sync(self) -> None:
         """Do nothing, because every call is committed when it returns."""
-
-    def stats(self) -> dict[str, int]:
-        with self.transaction() as db:
-            (tasks,) = db.execute("SELECT count(*) FROM tasks").fetchone()
-            (dead,) = db.execute("SELECT count(*) FROM dead").fetchone()
-        return {"tasks": tasks, "dead_tasks": dead}
 
     def close(self) -> None:
         """Do nothing, because no call leaves anything open."""

@@ -22,7 +22,6 @@ from contextlib import contextmanager
 from typing import Any, ClassVar
 
 from lychgate_conformance.backends.sqlite_store import dead_record
-from lychgate_conformance.harness.store import Dead
 
 Row = dict[str, Any]
 
@@ -74,13 +73,11 @@ class DurableCalls:
 class Durable(DurableCalls):
     """This store has two data files and a lock file."""
 
-    claims: ClassVar[Mapping[str, object]] = {
+    capabilities: ClassVar[Mapping[str, object]] = {
         "pending_scope": "all",
         "fsync_policy": "always",
         "survives_host_crash": True,
         "uses_path": True,
-        "multi_thread": False,
-        "fork_safe": False,
     }
 
     def __init__(
@@ -208,14 +205,14 @@ class Durable(DurableCalls):
         with self.changing(self.dead):
             self.append(self.dead, record)
 
-    def list_dead_tasks(self, limit: int | None = None, offset: int = 0) -> list[Dead]:
+    def list_dead_tasks(self, limit: int | None = None, offset: int = 0) -> list[Row]:
         with self.locked():
             rows = self.rows(self.dead)
         last = None if limit is None else offset + limit
-        return [Dead(**row) for row in rows[offset:last]]
+        return rows[offset:last]
 
-    def find_dead_task(self, task_id: str) -> Dead | None:
-        found = [it for it in self.list_dead_tasks() if it.task_id == task_id]
+    def find_dead_task(self, task_id: str) -> Row | None:
+        found = [it for it in self.list_dead_tasks() if it["task_id"] == task_id]
         return found[-1] if found else None
 
     def remove_dead_tasks(self, task_ids: Iterable[str]) -> int:

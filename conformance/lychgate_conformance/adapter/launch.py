@@ -1,0 +1,100 @@
+"""Turn a forked child of the suite into an adapter process.
+
+A Python backend is served by the child itself, because starting an interpreter would be most of the
+cost of a run. The child must then look like a new process: it has no descriptor, exit handler or
+signal handler of the suite, and it ends as Python does.
+"""
+
+from __future__ import annotations
+
+import atexit
+import gc
+import os
+import resource
+import signal
+import socket
+import sys
+import tempfile
+import threading
+import traceback
+from contextlib import suppress
+from typing import NoReturn
+
+from lychgate_conformance import gate
+from lychgate_conformance.adapter.python_adapter import Adapter, serve
+from lychgate_conformance.adapter.resolve import Factory, resolve
+from lychgate_conformance.errors import SuiteError
+from lychgate_conformance.procfs import libc
+
+Program = str | Factory | tuple[str, ...]
+"""A backend is the name of a Python factory, the factory itself, or the command of an adapter."""
+
+_DESCRIPTORS_MAX = 1024
+"""Most systems have this limit, so a backend that leaks descriptors fails as it would there."""
+_FILE_BYTES_MAX = 2 << 30
+_BOOT_ID = b"/proc/sys/kernel/random/boot_id"
+_NEW_MOUNTS, _BIND, _ALL_PRIVATE = 0x20000, 0x1000, 0x44000
+
+
+def become(
+    program: Program, streams: tuple[int, int, int], channel: socket.socket | None, boot: int
+) -> NoReturn:
+    """Serve a backend on these standard streams, behind a gate if there is a channel for one.
+
+    `boot` counts the power cuts that this process is to believe in.
+    """
+    code = 1
+    try:
+        _leave_the_suite(streams, channel)
+        if boot:
+            _show_boot_id(boot)
+        if isinstance(program, tuple):
+            signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores it, and exec keeps that.
+            os.execvp(program[0], program)
+        _serve_and_exit(Adapter(resolve(program), {}))
+        code = 0
+    except (SuiteError, OSError) as error:
+        os.write(2, f"{error}\n".encode(errors="replace"))
+    except BaseException:  # The backend may raise anything, even SystemExit.
+        os.write(2, traceback.format_exc().encode(errors="replace"))
+    finally:
+        os._exit(code)
+
+
+def _leave_the_suite(streams: tuple[int, int, int], channel: socket.socket | None) -> None:
+    os.setsid()  # The suite decides what Ctrl-C does to this process, and kills its whole group.
+    gc.freeze()  # No object of the suite may be collected here, and close a descriptor.
+    atexit._clear()
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, signal.SIG_DFL)
+    for standard, fd in enumerate(streams):
+        os.dup2(fd, standard)
+    if channel is not None:
+        gate.install(channel)
+    os.closerange(3, min(os.sysconf("SC_OPEN_MAX"), 1 << 16))
+    sys.stdout = sys.stderr = open(2, "w", buffering=1, errors="replace", closefd=False)
+    limits = {resource.RLIMIT_NOFILE: _DESCRIPTORS_MAX, resource.RLIMIT_FSIZE: _FILE_BYTES_MAX}
+    for kind, limit in limits.items():
+        with suppress(ValueError):  # The limit is lower already.
+            resource.setrlimit(kind, (limit, resource.getrlimit(kind)[1]))
+
+
+def _show_boot_id(boot: int) -> None:
+    """Give this process another boot id, in a mount namespace of its own, if it may have one."""
+    with suppress(OSError), tempfile.NamedTemporaryFile("w", buffering=1) as file:
+        file.write(f"{boot:08x}-0000-4000-8000-000000000000\n")
+        libc("unshare", _NEW_MOUNTS)
+        libc("mount", None, b"/", None, _ALL_PRIVATE, None)
+        libc("mount", os.fsencode(file.name), _BOOT_ID, None, _BIND, None)
+
+
+def _serve_and_exit(adapter: Adapter) -> None:
+    """Serve until the input ends. Then do what Python does at an exit, which `os._exit` does not.
+
+    A store may rely on each of these steps to write what it keeps in memory.
+    """
+    serve(adapter)
+    threading._shutdown()  # type: ignore[attr-defined]
+    atexit._run_exitfuncs()
+    adapter.stores.clear()
+    gc.collect()

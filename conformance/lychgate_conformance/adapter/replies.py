@@ -1,0 +1,70 @@
+"""Check each line of an adapter, because the suite trusts nothing that it has not checked."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import NoReturn
+
+from lychgate_conformance.adapter.schema import load
+from lychgate_conformance.errors import AdapterError
+from lychgate_conformance.script import Json
+
+PROTOCOL = 1
+
+_PACKAGE = Path(__file__).parents[1]
+_IN_WHEEL = _PACKAGE / "docs" / "protocol.md"
+PAGE = str(_IN_WHEEL if _IN_WHEEL.exists() else _PACKAGE.parents[1] / "docs" / "protocol.md")
+"""This is the path of the protocol's description on this machine."""
+
+_ADAPTER_CHOOSES = ("storage", "corrupt")
+"""With these error codes `definite` may have either value. With `internal` it must be false."""
+
+
+class ProtocolError(AdapterError):
+    """The adapter has broken the protocol."""
+
+    def __init__(self, what: str) -> None:
+        super().__init__(f"the adapter breaks the protocol: {what} (see {PAGE})")
+        self.what = what
+
+
+class MalformedResult(ProtocolError):
+    """A result has the wrong type. After a crash, damaged data may be the reason."""
+
+
+def checked_reply(line: bytes, request: Json) -> Json:
+    """Return the reply in a line. Raise ProtocolError unless it is a valid reply to the request."""
+    try:
+        reply = json.loads(line.decode("utf-8"), parse_constant=_reject_constant)
+    except (ValueError, RecursionError) as error:
+        what = f"the line {line[:60]!r} of its standard output is not JSON in UTF-8 ({error})"
+        raise ProtocolError(what) from None
+    _check(reply, request)
+    return reply
+
+
+def _reject_constant(word: str) -> NoReturn:
+    raise ValueError(f"{word} is not a number in JSON")
+
+
+def _check(reply: Json, request: Json) -> None:
+    verb, schema = request["do"], load("protocol-1")
+    is_plain = isinstance(reply, dict) and reply.keys() == {"id", "ok"}  # Most replies are.
+    if not is_plain and (problem := schema.problem(reply, "reply")):
+        raise ProtocolError(f"in the reply to {verb}, {problem}")
+    if reply["id"] != request["id"]:
+        raise ProtocolError(f"the reply to request {request['id']} has the id {reply['id']}")
+    if "error" in reply:
+        code, is_definite = reply["error"]["code"], reply["error"]["definite"]
+        if code not in _ADAPTER_CHOOSES and is_definite == (code == "internal"):
+            when = "never" if is_definite else "always"
+            raise ProtocolError(f"the error {code} is {when} definite")
+    elif problem := schema.problem(reply["ok"], f"{verb}.result"):
+        raise MalformedResult(f"in the result of {verb}, {problem}")
+    elif "plans" in request:
+        if list(map(len, request["plans"])) != list(map(len, reply["ok"])):
+            raise ProtocolError(f"the result of {verb} does not have one reply for each call")
+        for plan, replies in zip(request["plans"], reply["ok"], strict=True):
+            for inner_request, inner_reply in zip(plan, replies, strict=True):
+                _check(inner_reply, inner_request)

@@ -1,1 +1,0 @@
-"""Each function here tests one guarantee of a backend."""

@@ -1,1 +1,0 @@
-"""Cases of one level share these helpers."""

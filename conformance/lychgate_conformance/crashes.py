@@ -1,0 +1,356 @@
+"""Judge the crash states of a recorded run. The recovery from each of them is one more history.
+
+The lister gives the states. The backend plays the model's recovery on each, and the judge starts
+from the states of the model that the crash may have left at that moment.
+
+An fsync is blamed only on the evidence of one crash state: it is bad, and it is good once it has
+the change that the fsync would force. The search then assumes that fsync wherever the store makes
+the same kind of change, so that one bug neither hides the next nor is found again in every run.
+"""
+
+from __future__ import annotations
+
+import json
+from bisect import bisect_right
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass, replace
+from typing import NamedTuple
+
+from lychgate_conformance.backend import Backend
+from lychgate_conformance.finding import Cause, Trigger, role_of
+from lychgate_conformance.judge import (
+    Call,
+    States,
+    Violation,
+    after_kill,
+    after_power_cut,
+    judge,
+)
+from lychgate_conformance.play import Run, play
+from lychgate_conformance.powercut.fix import blame, within
+from lychgate_conformance.powercut.listing import Listing
+from lychgate_conformance.powercut.micro_ops import (
+    ROOT,
+    Change,
+    DataOp,
+    EntryAdd,
+    EntryDrop,
+    Scope,
+    entry_of,
+)
+from lychgate_conformance.powercut.models import Model as FileSystem
+from lychgate_conformance.powercut.models import Order
+from lychgate_conformance.powercut.recording import without_memory
+from lychgate_conformance.powercut.replay import Cut, Replayer
+from lychgate_conformance.powercut.state import CrashState
+from lychgate_conformance.powercut.timeline import Missing, Timeline, sync_for
+from lychgate_conformance.script import Scenario
+from lychgate_conformance.story import strike_text, told
+
+_LOSSES_MAX = 6
+_LOST_ENTRY: dict[type, Trigger] = {EntryAdd: Trigger.LOST_NAME, EntryDrop: Trigger.LOST_UNLINK}
+
+
+class Habit(NamedTuple):
+    """An operation makes this kind of change to this kind of file, and no fsync covers it."""
+
+    trigger: Trigger
+    operation: str
+    file: str
+
+
+@dataclass(frozen=True)
+class BadState:
+    """This is a crash state that loses as little as possible, and from which recovery fails."""
+
+    crashes: Crashes
+    cut: Cut
+    violation: Violation
+    operation: str
+    cause: Cause
+    habit: Habit | None = None
+    """This is set if an fsync rules the state out."""
+
+
+def violation_of(backend: Backend, run: Run, start: States) -> Violation | None:
+    """Return what is wrong with a run on a store that began in one of these states, if anything."""
+    try:
+        judge(backend.model, run.history, start)
+    except Violation as violation:
+        return violation
+    return run.stopped
+
+
+class Crashes:
+    """This knows which crash states of one good run are bad."""
+
+    def __init__(
+        self,
+        backend: Backend,
+        run: Run,
+        start: States,
+        file_system: FileSystem,
+        earlier: tuple[Crashes, Cut] | None = None,
+    ) -> None:
+        """`earlier` is the crash from which this run recovers, if there was one."""
+        assert run.recording is not None, "only a recorded run has crash states"
+        self.run, self.recording, self.earlier = run, run.recording, earlier
+        self.replay = Replayer(self.recording.disk)
+        self.timeline = Timeline(self.replay, file_system)
+        self.is_kill = file_system.order is Order.ALL
+        """Under this file-system model only the process dies, and the kernel loses nothing."""
+        self.has_server = backend.server is not None
+        self.tried = 0
+        """The search has tried this many crash states."""
+        self.good: list[Cut] = []
+        self._backend, self._start = backend, start
+        self._boot = 0 if self.is_kill else 1 if earlier is None else 2
+        self._recovery = Scenario(backend.model.recovery, options=run.scenario.options)
+        self._recoveries: dict[CrashState, Run] = {}
+        self._violations: dict[tuple[int, States], Violation | None] = {}
+        self._routine = run.routine()
+        self._allowed: dict[int, States] = {}
+        places = {call.request.get("id"): place for place, call in enumerate(run.history)}
+        self._replies = [places[json.loads(it.line)["id"]] for it in self.recording.spoken]
+
+    # --- one crash state --------------------------------------------------------------------------
+
+    def _finished(self, at: int) -> int:
+        """Return the number of calls before the one whose reply is next at this moment."""
+        return (*self._replies, len(self.run.history))[self.replay.reported(at)]
+
+    def allowed(self, at: int) -> States:
+        """Return the states of the model that a crash at this moment may leave."""
+        count, history, model = self._finished(at), self.run.history, self._backend.model
+        if count not in self._allowed:
+            past = [*history[:count], *(replace(it, reply=None) for it in history[count:][:1])]
+            if self.is_kill:
+                self._allowed[count] = after_kill(model, past, self._start)
+            else:
+                options = self.run.scenario.options
+                self._allowed[count] = after_power_cut(model, past, options, self._start)
+        return self._allowed[count]
+
+    def recover(self, cut: Cut, records: bool = False) -> Run:
+        """Play the recovery on a crash state, unless it was played on the same files before."""
+        files = without_memory(self.replay.files(cut), self.recording.rebuilt)
+        if records:
+            return play(self._backend, self._recovery, files, self._boot, records=True)
+        if files not in self._recoveries:
+            self._recoveries[files] = play(self._backend, self._recovery, files, self._boot)
+        return self._recoveries[files]
+
+    def violation(self, cut: Cut) -> Violation | None:
+        """Return what is wrong with the recovery from a crash state, if anything."""
+        recovery, allowed = self.recover(cut), self.allowed(cut.at)
+        if (key := (id(recovery), allowed)) not in self._violations:
+            self._violations[key] = violation_of(self._backend, recovery, allowed)
+        return self._violations[key]
+
+    def is_bad(self, cut: Cut) -> bool:
+        return self.violation(cut) is not None
+
+    # --- all crash states -------------------------------------------------------------------------
+
+    def cuts(
+        self, timeline: Timeline, most: int, seed: int, near: Cut | None = None
+    ) -> Iterator[Cut]:
+        """Yield the crash states from the middle part on, the simple ones first.
+
+        Every moment is tried with nothing lost and with all lost, and `most` states come on top. A
+        run with a strike adds only what is new in it, which is what later replies promise. A server
+        starts for each state, so there `most` limits all. With `near`, only the moments of the
+        same call as that crash, and of the next call, are tried.
+        """
+        moments = self.replay.reports if self.run.scenario.strikes else self.replay.moments
+        moments = [at for at in moments if self._is_worth_trying(self._finished(at))]
+        if near is not None:
+            moments = [
+                it for it in moments if 0 <= self._finished(it) - self._finished(near.at) <= 1
+            ]
+        every_moment = not self.has_server
+        listing = Listing(timeline, most, moments, seed, every_moment, self._is_possible)
+        return (cut for cut, _, _ in listing.trees())
+
+    def _is_worth_trying(self, place: int) -> bool:
+        """Tell whether to crash during this call of the history. Routine needs no second look."""
+        near = self.run.history[max(0, place - 2) : place + 1]
+        return place >= self.run.since and not self._routine.issuperset(it.begun for it in near)
+
+    def _is_possible(self, cut: Cut) -> bool:
+        """Linux looks for a kill only between two pages. An append may cross a page anywhere."""
+        if not self.is_kill or cut.tear is None:
+            return True
+        write = self.recording.disk.writes[cut.tear.call]
+        end = write.offset + cut.tear.length
+        return 0 < write.before <= write.offset or end % self.recording.disk.unit == 0
+
+    def assuming(self, timeline: Timeline, habits: Collection[Habit]) -> Timeline:
+        """Return a timeline with an fsync right after each change that has one of these habits."""
+        changes = enumerate(self.replay.changes)
+        syncs = [
+            sync_for(it, self.replay.end_of(n)) for n, it in changes if self._habit(it) in habits
+        ]
+        return timeline.with_syncs(syncs) if syncs else timeline
+
+    def search(
+        self, timeline: Timeline, most: int, seed: int, near: Cut | None = None
+    ) -> Iterator[BadState]:
+        """Yield a bad state for each missing fsync, and for each other way to fail."""
+        seen: set[object] = set()
+        for listed in self.cuts(timeline, most, seed, near):
+            self.tried += 1
+            if not self.is_bad(within(timeline, listed, listed.at)):
+                self.good.append(within(timeline, listed, listed.at))
+            # One state may lack several fsyncs, so it is judged again after each.
+            while (
+                violation := self.violation(cut := within(timeline, listed, listed.at))
+            ) is not None:
+                losers = frozenset(sync_for(self.replay.changes[it], 0) for it in cut.lost)
+                likeness = self._finished(cut.at), violation.effect, losers, cut.tear is None
+                if likeness in seen:
+                    break
+                bad, sync = self._blamed(timeline, cut)
+                yield bad
+                if sync is None or bad.habit is None:
+                    seen.add(likeness)
+                    break
+                timeline = self.assuming(timeline.with_syncs([sync]), [bad.habit])
+
+    # --- causes -----------------------------------------------------------------------------------
+
+    def _blamed(self, timeline: Timeline, cut: Cut) -> tuple[BadState, Missing | None]:
+        """Make a bad state as small as possible, and name its cause and the fsync that it lacks."""
+        nothing_lost = timeline.losing(cut.at, ())
+        if self.is_bad(nothing_lost):  # An fsync only prevents losses, so none can help here.
+            return self._unfinished(self._earliest(timeline, nothing_lost)), None
+        found = blame(timeline, cut, self.is_bad)
+        if found.sync is None:  # The state may also be that of a moment earlier, with nothing lost.
+            return self._unfinished(self._earliest(timeline, found.cut)), None
+        cut = self._without_harmless_losses(timeline, found.cut, found.sync)
+        change = self._first_loss(cut, found.sync)
+        habit = self._habit(change)
+        how = "was interrupted after" if self.maker(change.index).is_uncertain else "made"
+        text = (
+            f"{habit.operation} {how} the call {self._call_text(change)}, and the power cut undid "
+            f"that call, which no fsync of {self.file_text(found.sync)} covered."
+        )
+        cause = Cause(habit.trigger, text, habit.file)
+        return self._bad_state(cut, habit.operation, cause, habit), found.sync
+
+    def _bad_state(
+        self, cut: Cut, operation: str, cause: Cause, habit: Habit | None = None
+    ) -> BadState:
+        violation = self.violation(cut)
+        assert violation is not None, "a state is made smaller only while it stays bad"
+        return BadState(self, cut, violation, operation, cause, habit)
+
+    def _earliest(self, timeline: Timeline, cut: Cut) -> Cut:
+        """Go back from a bad state, for as long as a crash that loses nothing is bad too."""
+        for at in reversed([it for it in self.replay.moments if it < cut.at]):
+            if not self.is_bad(earlier := timeline.losing(at, ())):
+                break
+            cut = earlier
+        return cut
+
+    def _lost_without(self, cut: Cut, sync: Missing) -> list[int]:
+        """Return the changes that a crash has lost, and that the fsync would force."""
+        changes = self.replay.changes
+        earlier = (number for number in sorted(cut.lost) if changes[number].index < sync.at)
+        return [number for number in earlier if sync_for(changes[number], sync.at) == sync]
+
+    def _without_harmless_losses(self, timeline: Timeline, cut: Cut, sync: Missing) -> Cut:
+        """Restore each lost name whose loss does no harm, so that the cause names the right one."""
+        for number in self._lost_without(cut, sync) if sync.scope is Scope.DIR else ():
+            smaller = timeline.keeping(cut.at, cut.lost, [number])._replace(tear=cut.tear)
+            if self._lost_without(smaller, sync) and self.is_bad(smaller):
+                cut = smaller
+        return cut
+
+    def _first_loss(self, cut: Cut, sync: Missing) -> Change:
+        """Return the first change that the fsync would have saved."""
+        if lost := self._lost_without(cut, sync):
+            return self.replay.changes[lost[0]]
+        return self._torn(cut)
+
+    def _torn(self, cut: Cut) -> Change:
+        assert cut.tear is not None, "only a torn write is lost without being listed as lost"
+        return next(it for it in self.replay.changes if it.call == cut.tear.call)
+
+    def _unfinished(self, cut: Cut) -> BadState:
+        """Name the cause of a bad state that no fsync rules out."""
+        last = self.recording.disk.log[cut.at - 1] if cut.at else None
+        losses = (self.replay.changes[it] for it in cut.lost)
+        is_torn = cut.tear is not None or any(isinstance(it, DataOp) for it in losses)
+        failed_syncs = [it for it in self.run.hits if "sync" in it.system_call.name]
+        if failed_syncs and not self.is_bad(
+            cut._replace(lost=cut.lost - {*self.timeline.discarded})
+        ):
+            hit = failed_syncs[0]
+            text = f"In {hit.call.method}, {strike_text(hit)}, so its data never reaches the disk."
+            cause = Cause(Trigger.FAILED_SYNC, text, role_of(hit.system_call.path))
+            return self._bad_state(cut, hit.call.method, cause)
+        if not isinstance(last, Change):
+            operation = self.run.history[max(0, self._finished(cut.at) - 1)].method
+            text = (
+                f"Right after {operation} has replied, even a crash that loses no write does harm."
+            )
+            return self._bad_state(cut, operation, Cause(Trigger.KILL_BETWEEN_CALLS, text))
+        operation = self.maker(last.index).method
+        if is_torn and isinstance(last, DataOp):
+            trigger, text = Trigger.UNFINISHED_WRITE, "left only a part of"
+        else:
+            trigger, text = Trigger.UNFINISHED_CALL, "came right after"
+        text = f"In {operation}, the crash {text} {self._call_text(last)}. No fsync prevents that."
+        return self._bad_state(cut, operation, Cause(trigger, text, self._habit(last).file))
+
+    def _habit(self, change: Change) -> Habit:
+        if isinstance(change, DataOp):
+            trigger, name = Trigger.LOST_WRITE, self.recording.disk.nodes[change.inode].first_name
+        else:
+            directory, name = entry_of(change)
+            trigger = _LOST_ENTRY.get(type(change), Trigger.LOST_RENAME)
+            if directory == ROOT and not self.has_server:
+                trigger = Trigger.LOST_DIRECTORY
+        return Habit(trigger, self.maker(change.index).method, role_of(name))
+
+    def maker(self, index: int) -> Call:
+        """Return the call of the history during which a micro-op was made."""
+        step = self.recording.step_of(index)
+        if step is None:  # The micro-op is the acknowledgement of that call.
+            return self.run.history[min(self._finished(index), len(self.run.history) - 1)]
+        return self.run.history[max(0, bisect_right(self.run.begun_ns, step.call.entered) - 1)]
+
+    # --- words ------------------------------------------------------------------------------------
+
+    def _call_text(self, change: Change) -> str:
+        step = self.recording.step_of(change.index)
+        assert step is not None, "every change comes from a system call"
+        return f"{step.call.name}({', '.join(step.paths)})"
+
+    def file_text(self, sync: Missing) -> str:
+        """Name the file or directory of an fsync."""
+        if sync.inode == ROOT:
+            return "the data directory" if self.has_server else "the store's parent directory"
+        kind = "directory" if sync.scope is Scope.DIR else "file"
+        return f"the {kind} {role_of(self.recording.disk.nodes[sync.inode].first_name)}"
+
+    def story(self, cut: Cut) -> list[str]:
+        """Tell the run up to a crash, and what the crash has lost."""
+        history, count = self.run.history, self._finished(cut.at)
+        lines = [] if self.earlier is None else self.earlier[0].story(self.earlier[1])
+        lines += told(self.run, history[count - 1]) if count else []
+        crash = "the server is killed" if self.is_kill else "the power fails"
+        lines.append(
+            f"{crash} before the reply to {history[count].word}" if history[count:] else crash
+        )
+        lost = list(
+            dict.fromkeys(self._call_text(self.replay.changes[it]) for it in sorted(cut.lost))
+        )
+        lines += [f"  it loses all or a part of {it}" for it in lost[:_LOSSES_MAX]]
+        lines += ["  it loses more"] if lost[_LOSSES_MAX:] else []
+        if cut.tear is not None:
+            lines.append(
+                f"  it keeps {cut.tear.length} bytes of {self._call_text(self._torn(cut))}"
+            )
+        return lines

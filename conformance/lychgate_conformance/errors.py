@@ -1,0 +1,19 @@
+"""These errors end a test without saying anything about the backend's guarantees."""
+
+from __future__ import annotations
+
+
+class SuiteError(Exception):
+    """This is the root of the errors that the suite raises on purpose."""
+
+
+class UsageError(SuiteError):
+    """The user has named a backend, scenario, capability or option that does not exist."""
+
+
+class NotTested(SuiteError):
+    """The suite cannot test a guarantee on this machine. The message says what it needs."""
+
+
+class AdapterError(SuiteError):
+    """The backend cannot be loaded, or its adapter or its server breaks the protocol."""

@@ -1,0 +1,319 @@
+"""Try every kind of interruption at every system call of every scenario.
+
+A kind of interruption is only a function that lists strikes for the system calls of an undisturbed
+run. A *sweep* plays one scenario with the strikes of one kind, and goes on after a failure.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import nullcontext
+from dataclasses import dataclass, field, replace
+from random import Random
+
+from lychgate_conformance import examples
+from lychgate_conformance.backend import Backend
+from lychgate_conformance.capabilities import Capabilities
+from lychgate_conformance.crashes import Habit
+from lychgate_conformance.errors import NotTested, UsageError
+from lychgate_conformance.finding import Finding, Kind
+from lychgate_conformance.gate import SystemCall
+from lychgate_conformance.judge import Effect
+from lychgate_conformance.options import Options
+from lychgate_conformance.play import ENDS
+from lychgate_conformance.powercut.strace import need_strace
+from lychgate_conformance.script import Scenario, Strike, Then, Word, Words, scenario
+from lychgate_conformance.trial import Trial, kind_of, try_crashes, try_history, without_kills
+
+Strikes = tuple[Strike, ...]
+Numbered = Mapping[int, SystemCall]
+"""This maps the number of a system call in its run to the call."""
+
+_AFTER_THE_LAST = 99_999
+"""No run has this many system calls, so a kill at this number follows the last reply."""
+
+NEEDS = {
+    Kind.CALLS: (),
+    Kind.KILL: ("survives_process_kill",),
+    Kind.ERROR: ("survives_process_kill",),
+    Kind.PAUSE: ("multi_process",),
+    Kind.POWER_CUT: ("survives_host_crash",),
+    Kind.THREADS: ("multi_thread",),
+    Kind.FORK: ("fork_safe", "multi_process"),
+    Kind.SPACE: ("reclaims_space", "uses_path"),
+    Kind.FILES: ("uses_path",),
+}
+"""The suite tries a kind if the backend declares these capabilities."""
+
+
+# --- the kinds of interruption --------------------------------------------------------------------
+
+
+def _kills(backend: Backend, calls: Numbered) -> Iterator[Strikes]:
+    """Kill the worker before each change, within each write, and after its last reply."""
+    for at, call in calls.items():
+        if call.changes:
+            yield (Strike(at, Then.KILL),)
+            yield from ((Strike(at, cut), Strike(at + 1, Then.KILL)) for cut in call.cuts)
+    yield (Strike(_AFTER_THE_LAST, Then.KILL),)
+
+
+def _errors(backend: Backend, calls: Numbered) -> Iterator[Strikes]:
+    """Let each call fail once, fail for good, be short, and be short before a failure."""
+    for at, call in calls.items():
+        if call.can_fail:
+            yield (Strike(at, Then.FAIL),)
+        if call.changes and backend.capabilities.uses_path:
+            yield (Strike(at, Then.BREAK),)
+        for cut in call.cuts:
+            yield (Strike(at, cut),)
+            yield Strike(at, cut), Strike(at + 1, Then.FAIL)
+
+
+def _pauses(backend: Backend, calls: Numbered) -> Iterator[Strikes]:
+    """Let the others act before each call. The paused worker may also die with what it holds."""
+    for at in calls:
+        yield from ((Strike(at, Then.GO, others),) for others in backend.model.others)
+        if backend.capabilities.survives_process_kill:
+            yield (Strike(at, Then.KILL, backend.model.others[-1]),)
+
+
+def _two_pauses(backend: Backend, calls: Numbered) -> Iterator[Strikes]:
+    """Let one worker act at a first pause, and a newcomer at a second."""
+    others = backend.model.others
+    for first, second in itertools.combinations(calls, 2):
+        yield Strike(first, Then.GO, others[0]), Strike(second, Then.GO, others[-1])
+
+
+def _before_power_cuts(backend: Backend, calls: Numbered) -> Iterator[Strikes]:
+    """Kill the worker, or fail its call, where that leaves changes that are not durable."""
+    for at, call in calls.items():
+        if call.changes and "open" not in call.name and backend.capabilities.survives_process_kill:
+            yield (Strike(at, Then.KILL),)
+            yield (Strike(at, Then.FAIL),)
+
+
+_PLANS: dict[Kind, dict[Callable[[Backend, Numbered], Iterator[Strikes]], int]] = {
+    Kind.KILL: {_kills: 40},
+    Kind.ERROR: {_errors: 80},
+    Kind.PAUSE: {_pauses: 160, _two_pauses: 20},
+    Kind.POWER_CUT: {_before_power_cuts: 16},
+}
+"""Each kind has these lists of strikes. From a longer list, a sweep takes a sample of this size."""
+
+
+# --- what to play ---------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True)
+class Sweep:
+    """This names the work on one scenario, or on one example, with one kind of interruption."""
+
+    kind: Kind
+    name: str
+    scenario: Scenario | None
+
+
+def undeclared(kind: Kind, capabilities: Capabilities) -> list[str]:
+    """Return the capabilities that a kind needs, and that the backend does not declare."""
+    return [name for name in NEEDS[kind] if not getattr(capabilities, name)]
+
+
+def sweeps(backend: Backend, options: Options) -> list[Sweep]:
+    """Return the work that the options select. Raise UsageError for an invalid scenario."""
+    model = backend.model
+    named = {**model.scenarios, **model.plain_scenarios(Random(options.seed), options.samples)}
+    if options.scenario in examples.EXAMPLES:
+        named = {}
+    elif options.scenario:
+        named = {
+            options.scenario: named.get(options.scenario) or _parsed(backend, options.scenario)
+        }
+    found = []
+    for kind in Kind:
+        is_chosen = not options.kinds or kind in options.kinds
+        if not is_chosen or undeclared(kind, backend.capabilities):
+            continue
+        for name in examples.names(backend, kind):
+            if options.scenario in ("", name):
+                found.append(Sweep(kind, name, None))
+        for name, one in named.items():
+            if _suits(kind, one := _fitted(backend, one), bool(options.kinds)):
+                found.append(Sweep(kind, name, without_kills(one) if kind is Kind.CALLS else one))
+    return found
+
+
+def _parsed(backend: Backend, text: str) -> Scenario:
+    try:
+        found = scenario(text)
+        others = (word for strike in found.strikes for word in strike.meanwhile)
+        for word in (*found.before, *found.during, *found.after, *others):
+            if word.verb not in ENDS:
+                backend.model.request(word, found.options, [])
+    except ValueError as error:
+        what = f"{text!r} is neither the name nor the text of a scenario: {error}"
+        raise UsageError(f"{what} (`lychgate conform --list` shows the scenarios)") from None
+    return found
+
+
+def _suits(kind: Kind, scenario: Scenario, is_asked_for: bool) -> bool:
+    """Tell whether a kind has anything to try on a scenario."""
+    if scenario.strikes:
+        return kind is kind_of(scenario) or (kind is Kind.POWER_CUT and is_asked_for)
+    if kind in (Kind.CALLS, kind_of(scenario)):
+        return True
+    return kind in _PLANS and bool(scenario.during)
+
+
+def _fitted(backend: Backend, scenario: Scenario) -> Scenario:
+    """Take out of a scenario what the backend does not promise to survive."""
+    capabilities = backend.capabilities
+
+    def fit(words: Words) -> Words:
+        if not capabilities.multi_process:
+            words = tuple(replace(it, worker=1) for it in words)
+        if not capabilities.survives_restart:
+            words = tuple(it for it in words if it.verb not in (*ENDS, "close"))
+        return words
+
+    def reads(word: Word) -> bool:
+        return word.verb not in ENDS and (
+            backend.model.request(word, scenario.options, [])["do"] in backend.model.reads
+        )
+
+    before, during, after = map(fit, (scenario.before, scenario.during, scenario.after))
+    if not capabilities.passive_reads:
+        during = tuple(it for it in during if not reads(it))
+    fitted = replace(scenario, before=before, during=during, after=after)
+    return fitted if capabilities.survives_process_kill else without_kills(fitted)
+
+
+# --- one sweep ------------------------------------------------------------------------------------
+
+
+@dataclass
+class Tally:
+    """A tally counts runs."""
+
+    passed: int = 0
+    failed: int = 0
+    not_judged: int = 0
+    """These runs say nothing about their guarantee, because another failure is in the way."""
+    left_out: int = 0
+    """These strikes were not tried, because the sweep took a sample."""
+    crash_states: int = 0
+
+
+@dataclass
+class Swept:
+    """This holds what a sweep has found."""
+
+    sweep: Sweep
+    tally: Tally = field(default_factory=Tally)
+    failures: list[Finding] = field(default_factory=list)
+    """These are the failures that differ in their signature or their cause."""
+    unsupported: set[str] = field(default_factory=set)
+    """The backend has replied `unsupported` to a call of these methods."""
+    not_tested: str = ""
+    """If this machine could not do the whole sweep, this says why."""
+    error: str = ""
+    """If the adapter or the suite has failed, this says how."""
+
+    def add(self, trial: Trial, counts: bool = True) -> None:
+        """Note the findings of a trial, and count it."""
+        for new in trial.findings:
+            if not any(_is_repetition(new, old) for old in self.failures):
+                self.failures.append(new)
+        self.unsupported |= {it.method for it in trial.run.history if it.code == "unsupported"}
+        self.tally.crash_states += trial.crash_states
+        if any(it.kind is self.sweep.kind for it in trial.findings):
+            self.tally.failed += 1
+        elif trial.findings or trial.has_assumed:
+            self.tally.not_judged += 1
+        else:
+            self.tally.passed += counts
+
+
+def _is_repetition(new: Finding, old: Finding) -> bool:
+    same_cause = replace(new.cause, text="") == replace(old.cause, text="")
+    return same_cause and new.signature == old.signature
+
+
+def explore(backend: Backend, sweep: Sweep, options: Options) -> Swept:
+    """Do one sweep. Raise AdapterError if the adapter or the server breaks the protocol."""
+    swept = Swept(sweep)
+    try:
+        if sweep.scenario is None:
+            swept.add(examples.try_example(backend, sweep.name))
+        elif sweep.kind is Kind.POWER_CUT:
+            _sweep_crashes(backend, swept, sweep.scenario, options)
+        else:
+            _sweep_strikes(backend, swept, sweep.scenario, options)
+            crashes_server = sweep.kind is Kind.KILL and backend.target.server is not None
+            if crashes_server and sweep.scenario.during and not sweep.scenario.strikes:
+                _sweep_crashes(backend, swept, sweep.scenario, options)
+    except NotTested as error:
+        swept.not_tested = str(error)
+    finally:
+        backend.end_workers()
+    return swept
+
+
+def _sweep_strikes(backend: Backend, swept: Swept, scenario: Scenario, options: Options) -> None:
+    """Play a scenario as it is, which also lists its system calls, and then with each strike."""
+    kind, name = swept.sweep.kind, swept.sweep.name
+    if kind is Kind.CALLS:  # Without a middle part it needs no gate, so it runs on any system.
+        scenario = Scenario(
+            scenario.before + scenario.during + scenario.after, options=scenario.options
+        )
+    plain = try_history(backend, name, scenario)
+    swept.add(plain, counts=kind is kind_of(scenario))
+    for struck in _with_strikes(backend, swept, plain, options):
+        swept.add(try_history(backend, name, struck))
+
+
+def _sweep_crashes(backend: Backend, swept: Swept, scenario: Scenario, options: Options) -> None:
+    """Try the crash states of a scenario as it is, and then after each strike."""
+    if not backend.capabilities.uses_path and backend.target.server is None:
+        raise NotTested(
+            "the suite cannot cut the power of a store that is not below its path. Declare "
+            "uses_path if it is, or let --server start its server."
+        )
+    need_strace()
+    habits: set[Habit] = set()
+
+    def attempt(one: Scenario) -> Trial:
+        trial = try_crashes(backend, swept.sweep.kind, swept.sweep.name, one, options, habits)
+        habits.update(it.habit for it in trial.bad_states.values() if it.habit is not None)
+        swept.add(trial)
+        return trial
+
+    with nullcontext() if backend.target.server is None else backend.own_server():
+        plain = attempt(scenario)
+        if backend.target.server is None and plain.crash_states:
+            for struck in _with_strikes(backend, swept, replace(plain, findings=[]), options):
+                attempt(struck)
+
+
+def _with_strikes(
+    backend: Backend, swept: Swept, plain: Trial, options: Options
+) -> Iterator[Scenario]:
+    """Yield the scenario of a good and undisturbed trial with each of the sweep's strikes."""
+    scenario, routine = plain.run.scenario, plain.run.routine()
+    made = enumerate(zip(plain.run.system_calls, plain.run.makers, strict=True), 1)
+    calls = {at: call for at, (call, maker) in made if maker.begun not in routine}
+    if plain.findings or scenario.strikes or not calls:
+        return
+    chance = Random(f"{options.seed} {swept.sweep.name}")
+    for plan, most in _PLANS.get(swept.sweep.kind, {}).items():
+        every = list(plan(backend, calls))
+        chosen = sorted(chance.sample(range(len(every)), min(len(every), most * options.samples)))
+        swept.tally.left_out += len(every)
+        for place in chosen:
+            # Each further hang would cost the whole time limit, and most would be the same bug.
+            hangs = any(it.effect is Effect.HANGS for it in swept.failures)
+            is_new = any(it.signature not in options.known for it in swept.failures)
+            if not (hangs or (options.fail_fast and is_new)):
+                swept.tally.left_out -= 1
+                yield replace(scenario, strikes=every[place])

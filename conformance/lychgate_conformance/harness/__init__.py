@@ -1,1 +1,0 @@
-"""A case works with these objects: its backend, its directory, its processes and its clock."""

@@ -1,0 +1,24 @@
+"""A model is the whole contract of one kind of backend, together with its scenarios.
+
+tasks      a store of pending and dead tasks
+delivery   a queue with leases
+records    names the difference between what a read has shown and what it may show
+
+`judge.Model` says what a model must provide.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from lychgate_conformance.capabilities import Capabilities
+from lychgate_conformance.judge import Model
+from lychgate_conformance.models.delivery import Delivery
+from lychgate_conformance.models.tasks import Tasks
+
+
+def model_for(capabilities: Capabilities, features: Collection[str]) -> Model:
+    """Return the model of a backend. `features` are those of its adapter's greeting."""
+    if capabilities.profile == "delivery":
+        return Delivery(capabilities, features)
+    return Tasks(capabilities)

@@ -1,0 +1,85 @@
+"""These are the scenarios of a delivery queue. `delivery` explains their words.
+
+Each puts one operation into one state of the queue, and the suite then interrupts that operation in
+every way. A queue is new, in use, left behind by another process, or so small that it must compact.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from random import Random
+
+from lychgate_conformance.capabilities import Capabilities
+from lychgate_conformance.script import Scenario, Word, scenario, words
+
+_HOUR_MS = 3_600_000
+LEASE_MS = 2 * _HOUR_MS
+
+_USED = "put:a put:b put:c claim"
+_LEFT = "4/put:a*5000 4/put:b 4/claim"
+_SMALL = "items_max=8 payload_bytes_max=60 segment_bytes=400 segments_max=2"
+_NEXT = "put:d recover put:e claim"
+
+SCENARIOS = {
+    name: scenario(text)
+    for name, text in {
+        "first-use": f"| open put:a | {_NEXT}",
+        "only-enqueue": "put:a | put:b |",
+        "enqueue": f"{_USED} | put:x*5000 | {_NEXT}",
+        "claim-and-ack": f"{_USED} | claim ack | {_NEXT}",
+        "retry-and-quarantine": f"{_USED} | retry claim quarantine | {_NEXT}",
+        "open-after-exit": f"{_LEFT} 4/exit | open items | {_NEXT}",
+        "open-after-close": f"{_LEFT} 4/close | open ack | {_NEXT}",
+        "recover": f"{_USED} | recover | {_NEXT}",
+        "close": f"{_USED} | close | 2/put:d 2/close",
+        "compact": f"{_SMALL} put:a*40 put:b*40 claim | {'claim retry ' * 8} ack | {_NEXT}",
+    }.items()
+}
+OTHERS = (words("2/put:y 2/close"), words("3/put:z"))
+
+
+def _drain(worker: int) -> str:
+    """Let all leases end, and claim every item. This shows a queue that cannot list its items."""
+    return f"{worker}/wait*{10 * _HOUR_MS} " + f"{worker}/claim " * 10
+
+
+ENDING = words(f"items close 3/close 2/put:f 2/close put:g close 9/items {_drain(9)}")
+RECOVERY = words(f"items claim put:r claim ack close items {_drain(1)}")
+ESSENTIAL = words("put:a claim")
+CHURN = words("put:a*50000 claim retry claim ack put:b*50000 claim ack")
+
+_RANDOM_SCENARIOS = 24
+_RANDOM_WORDS = 100
+
+
+def plain_scenarios(
+    capabilities: Capabilities, chance: Random, samples: int
+) -> dict[str, Scenario]:
+    """Return scenarios with many items, and random ones. Some have limits that few items reach."""
+    found = {"many-items": scenario("put:a " * 300 + "claim ack " * 150)}
+    if capabilities.limits:
+        # Every item that a full queue has accepted must still have room for its end.
+        ends = "claim retry claim retry claim quarantine*50 " * 12
+        roomy = "items_max=40 payload_bytes_max=60 segment_bytes=400 segments_max=2"
+        found["full"] = scenario(f"{roomy} {'put:a*40 ' * 20} {ends}")
+    for number in range(_RANDOM_SCENARIOS * samples):
+        options = {"items_max": 3, "payload_bytes_max": 50} if number % 3 == 2 else {}
+        found[f"random-{number + 1}"] = Scenario(tuple(_random_words(chance)), options=options)
+    return found
+
+
+def _random_words(chance: Random) -> Iterator[Word]:
+    """Yield calls on a few items, while the clock moves in steps that meet the ends of leases."""
+    pick = chance.choice
+    for _ in range(_RANDOM_WORDS):
+        claim = pick([1, 1, 1, 2, 3])
+        end = pick([f"ack:{claim}", f"retry:{claim}*{pick([0, _HOUR_MS])}", f"quarantine:{claim}"])
+        choices = [
+            *("put:a", "put:a", f"put:b*{pick([46, 47])}", "claim", "claim", "claim", "items"),
+            *(end, end, end, f"{end},receipt=null"),
+            f"retry,seq={pick([2, 5, 99])},receipt=null",
+            *[f"wait*{_HOUR_MS}"] * 3,
+            f"rewind*{pick([1, 3]) * _HOUR_MS}",
+            pick(["recover", "close", "exit", "kill", "2/open 2/close"]),
+        ]
+        yield from words(pick(choices))

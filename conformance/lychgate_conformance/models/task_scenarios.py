@@ -1,0 +1,152 @@
+"""These are the scenarios of a task store. `tasks` explains their words.
+
+A scenario is no test for one bug. Each puts one operation into one state of the store, and the
+suite then interrupts that operation in every way. The states differ in what recovery and clean-up
+have to do: a store is new, in use, larger than a page, worn, or left behind by other processes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from random import Random
+
+from lychgate_conformance.capabilities import Capabilities
+from lychgate_conformance.script import Json, Scenario, Word, scenario, words
+
+_USED = "task:a task:b dead:a 2/dead:b*200 2/dead:c"
+_LARGE = "dead:a dead:b*9000 dead:c dead:a task:a task:b*9000"
+_LEFT = "4/task:a 4/task:c 4/dead:a 5/task:b*5000 5/task:a 5/dead:b*5000 4/exit 5/close"
+_BATCHED = f"fsync_frequency=3600 {_USED} done:a"
+_WEAR = " ".join(["task:w*600 dead:w*600 done:w drop:w"] * 128)
+_DONE = "done:b done:c"
+_NEXT = "2/dead:y dead:d task:d"
+
+SCENARIOS = {
+    name: scenario(text)
+    for name, text in {
+        "first-use": f"| open task:a dead:a | {_NEXT}",
+        "only-add-task": "task:a | task:b |",
+        "only-add-dead": "dead:a | dead:b |",
+        "add-task": f"{_USED} | task:e | {_NEXT}",
+        "add-task-again": f"{_USED} | task:a | {_NEXT}",
+        "remove-task": f"{_USED} | done:a | {_NEXT}",
+        "add-dead": f"{_USED} | dead:e | {_NEXT}",
+        "remove-dead": f"{_USED} | drop:a | {_NEXT}",
+        "read": f"{_USED} | list pending find:a | {_NEXT}",
+        "add-large": f"{_LARGE} | dead:e*9000 task:e*9000 | drop:a",
+        "remove-large": f"{_LARGE} | drop:a+c done:b | dead:d",
+        "others-remove-more": f"{_USED} | drop:a | 2/drop:a+b",
+        "others-repeat": f"{_USED} | drop:a done:a | 2/done:a 2/drop:a",
+        "newcomer-repeats": "task:a dead:a dead:b | drop:a done:a | 3/drop:a 3/done:a",
+        "adopt": f"{_LEFT} | open pending | {_DONE} {_NEXT}",
+        "adopt-beside": f"{_LEFT} 2/pending 2/task:f | open pending | {_NEXT}",
+        "tick-after-adopting": f"{_LEFT} pending | tick sync | {_DONE} task:d",
+        "close-after-adopting": f"{_LEFT} pending {_DONE} | close | 2/task:d",
+        "close-empty": "task:a done:a | close | 2/task:b",
+        "worn": f"{_USED} | {_WEAR} | {_NEXT}",
+        "batched-add": f"{_BATCHED} | task:e sync | task:d sync",
+        "batched-sync": "fsync_frequency=3600 task:a | sync | sync",
+        "batched-tick": f"{_BATCHED} | tick | done:b task:d sync",
+        "batched-close": f"{_BATCHED} | close | 2/close",
+    }.items()
+}
+OTHERS = (
+    words("2/task:e 2/drop:a"),
+    words("2/tick 2/list 2/close"),
+    words("3/task:e 3/dead:z"),
+)
+ENDING = words("list pending close 2/close 3/close 4/close 5/close 9/list 9/pending")
+RECOVERY = words("list pending dead:r task:r close list pending")
+ESSENTIAL = words("task pending")
+CHURN = words("task*100000 done tick")
+
+_USUAL_TEXTS = {
+    "upper": "A",
+    "space": "a ",
+    "colon": "a:b",
+    "escaped": "a%3Ab",
+    "percent": "%",
+    "accent": "é",
+    "combining": "e\u0301",
+    "emoji": "\U0001f980",
+    "quotes": '"\\',
+    "newline": "x\ny\r",
+}
+_ODD_TEXTS = {
+    "nul": "a\0b",
+    "separators": "\x85\u2028",
+    "high-surrogate": "\ud83d",
+    "low-surrogate": "\udc80",
+    "long": "x" * 3000,
+    "longer": "x" * 3000 + "y",
+}
+TEXTS = _USUAL_TEXTS | _ODD_TEXTS
+"""A key with one of these names stands for its text."""
+
+VALUES: dict[str, Json] = {
+    "empty-text": "",
+    "empty-list": [],
+    "nested": {"": [{}]},
+    "opaque": [{"$": "opaque"}],
+    "error": {"class": "ValueError", "message": "no"},
+    "mute": {"class": "MuteError", "message": None},
+    "empty-error": {"class": "OwnError", "message": ""},
+    "huge-error": {"class": "OwnError", "message": "long " * 40_000},
+    "megabytes": "x" * 2_000_000,
+    "megabytes-error": {"class": "OwnError", "message": "x" * 2_000_000},
+    **{name: {text: [text]} for name, text in TEXTS.items()},
+    **{f"{name}-error": {"class": "OwnError", "message": text} for name, text in TEXTS.items()},
+}
+"""A field with one of these names stands for its value."""
+
+_FREQUENCIES = (0, 0.001, 0.5, 86_400)
+_RANDOM_SCENARIOS = 24
+_RANDOM_WORDS = 100
+
+
+def plain_scenarios(
+    capabilities: Capabilities, chance: Random, samples: int
+) -> dict[str, Scenario]:
+    """Return scenarios with much data, and random ones with awkward values."""
+    many = " ".join(f"dead:d{number} task:t{number}" for number in range(120))
+    size = 1_000_000 if capabilities.any_text else 10_000
+    found = {
+        "many-records": scenario(f"{many} list pending drop:d7"),
+        "many-calls": scenario("task " * 1100 + "task:b done:b done:b " * 550),
+        "many-bytes": scenario("task:a " + f"task:b*{size} done:b " * 24),
+    }
+    if capabilities.any_text:
+        found["large-values"] = scenario(
+            "task:a,task=megabytes dead:a*2000000,exception=megabytes-error"
+        )
+    for number in range(_RANDOM_SCENARIOS * samples):
+        options = {"fsync_frequency": _FREQUENCIES[number % len(_FREQUENCIES)]}
+        script = tuple(_random_words(capabilities, chance))
+        found[f"random-{number + 1}"] = Scenario(script, options=options)
+    return found
+
+
+def _random_words(capabilities: Capabilities, chance: Random) -> Iterator[Word]:
+    """Yield calls of up to three workers on a few ids, so that the calls often meet."""
+    texts = list(TEXTS if capabilities.any_text else _USUAL_TEXTS)
+    values = ["null", "true", "0", "0.1", "empty-text", "empty-list", "nested", "opaque", *texts]
+    if capabilities.exact_numbers:
+        values += [str(2**80), "1.0", "1e300"]
+    errors = ["mute", *(f"{it}-error" for it in ("empty", "huge", *texts))]
+    first = chance.randrange(len(texts) - 1)  # Texts that a store may confuse are neighbours.
+    keys = ["a", "ab", *texts[first : first + 2], chance.choice(texts)]
+    workers, pick = chance.randint(1, 3), chance.choice
+    for _ in range(_RANDOM_WORDS):
+        key = pick(keys)
+        choices = [
+            f"task:{key},task={pick(values)},publish_at={pick(['null', 1e9 + 0.25, 2.5e11])}",
+            f"dead:{key},context={pick(values)},exception={pick(errors)}"
+            f",attempts={pick([0, 21, 10**6])}",
+            f"drop:{'+'.join(chance.choices(keys, k=chance.randrange(4)))}".removesuffix(":"),
+            f"list,limit={pick(['null', 0, 1, 3])},offset={chance.randrange(3)}",
+            *(f"{verb}:{key}" for verb in ("task", "dead", "done", "find")),
+            *("task", "pending", "pending", "list"),
+            pick(["done", "sync", "tick"]),
+            pick(["close", "exit", "kill"]),
+        ]
+        yield from words(f"{chance.randint(1, workers)}/{pick(choices)}")

@@ -1,1 +1,0 @@
-"""The oracle knows what a backend may show after the calls that it did or did not acknowledge."""

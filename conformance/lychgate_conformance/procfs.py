@@ -1,0 +1,109 @@
+"""Look into another process on Linux: its memory, its descriptors, and whether it sleeps."""
+
+from __future__ import annotations
+
+import ctypes
+import os
+import socket
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from lychgate_conformance.powercut.syscalls import Files
+
+PAGE = 4096
+_CWD = -100
+_PIDFD_OPEN, _PIDFD_GETFD = 434, 438  # Some builds of Python lack `os.pidfd_open`.
+_FAMILIES = (socket.AF_UNIX, socket.AF_INET, socket.AF_INET6)
+_NAME_SERVICE = "/nscd/socket"
+"""The C library asks here for names of users and hosts, so this connection is not to a store."""
+
+_libc = ctypes.CDLL(None, use_errno=True)
+
+
+def libc(name: str, *args: object) -> int:
+    """Call a function of the C library. Raise OSError if it fails."""
+    result: int = getattr(_libc, name)(*args)
+    if result < 0:
+        number = ctypes.get_errno()
+        raise OSError(number, os.strerror(number))
+    return result
+
+
+def is_working(pid: int) -> bool:
+    """Tell whether a thread of a process runs, or waits for the processor or the disk.
+
+    Load does not make a process sleep, so this tells a slow process from one that waits. The result
+    is False where there is no /proc.
+    """
+    for status in Path(f"/proc/{pid}/task").glob("*/stat"):
+        with suppress(OSError):  # The thread has ended meanwhile.
+            if status.read_bytes().rpartition(b")")[2].split()[0] in (b"R", b"D"):
+                return True
+    return False
+
+
+def read_memory(thread: int, address: int, size: int) -> bytes:
+    with open(f"/proc/{thread}/mem", "rb", buffering=0) as memory:
+        return os.pread(memory.fileno(), size, address)
+
+
+def write_memory(thread: int, address: int, data: bytes) -> None:
+    with open(f"/proc/{thread}/mem", "r+b", buffering=0) as memory:
+        os.pwrite(memory.fileno(), data, address)
+
+
+def paths(thread: int, files: Files, args: Sequence[int]) -> list[str]:
+    """Return the paths of a system call. `files` says which arguments name them."""
+    return [
+        _path(thread, _CWD if fd is None else args[fd], 0 if name is None else args[name])
+        for fd, name in files
+    ]
+
+
+def _path(thread: int, fd: int, address: int) -> str:
+    """Return the path that a descriptor, a path argument, or both together lead to."""
+    name = _text(thread, address) if address else ""
+    if name.startswith("/"):
+        return os.path.normpath(name)
+    fd = ctypes.c_int(fd).value
+    try:
+        base = os.readlink(f"/proc/{thread}/cwd" if fd == _CWD else f"/proc/{thread}/fd/{fd}")
+    except OSError:  # The descriptor is not open.
+        return name
+    base = base.removesuffix(" (deleted)")
+    return os.path.normpath(os.path.join(base, name)) if name else base
+
+
+def _text(thread: int, address: int) -> str:
+    """Read a C string page by page, because the page after its end may not exist."""
+    data = b""
+    while b"\0" not in data and len(data) <= PAGE:
+        at = address + len(data)
+        data += read_memory(thread, at, PAGE - at % PAGE) or b"\0"
+    return os.fsdecode(data.partition(b"\0")[0])
+
+
+def duplicate(thread: int, fd: int) -> int:
+    """Return a copy of another process's descriptor, with the same offset. Raises OSError."""
+    with open(f"/proc/{thread}/status", "rb") as status:
+        process = next(int(it.split()[1]) for it in status if it.startswith(b"Tgid:"))
+    handle = libc("syscall", _PIDFD_OPEN, process, 0)
+    try:
+        return libc("syscall", _PIDFD_GETFD, handle, fd, 0)
+    finally:
+        os.close(handle)
+
+
+def is_connection(thread: int, fd: int) -> bool:
+    """Tell whether a descriptor is a stream socket whose peer has a name. Raises OSError.
+
+    That leaves out the socket pairs that a runtime uses internally.
+    """
+    if not _path(thread, fd, 0).startswith("socket:"):
+        return False
+    with socket.socket(fileno=duplicate(thread, fd)) as ours:
+        if ours.type != socket.SOCK_STREAM or ours.family not in _FAMILIES:
+            return False
+        peer = ours.getpeername()
+    return bool(peer) and _NAME_SERVICE not in str(peer)

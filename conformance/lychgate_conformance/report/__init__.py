@@ -1,0 +1,7 @@
+"""This package holds the result of a run, and writes it for people and for programs.
+
+result   is the report, with a verdict for each guarantee and the exit code
+text     writes it for a terminal
+data     writes it as JSON and as JUnit XML
+known    reads the list of known failures
+"""

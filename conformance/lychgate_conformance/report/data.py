@@ -1,0 +1,105 @@
+"""Write a report for programs: as JSON, and as JUnit XML for continuous integration."""
+
+from __future__ import annotations
+
+from dataclasses import asdict
+from xml.etree import ElementTree
+
+from lychgate_conformance.finding import Finding
+from lychgate_conformance.report.result import Guarantee, Report, Verdict
+from lychgate_conformance.report.text import finding_text, guarantee_text
+from lychgate_conformance.script import Json
+
+
+def as_json(report: Report) -> dict[str, Json]:
+    """Return the report as plain values."""
+    options = report.options
+    return {
+        "backend": report.backend,
+        "exit_code": report.exit_code,
+        "capabilities": report.capabilities.as_mapping(),
+        "whole": report.is_whole,
+        "model": options.model,
+        "samples": options.samples,
+        "seed": options.seed,
+        "seconds": round(report.seconds, 1),
+        "guarantees": [_guarantee(it) for it in report.guarantees],
+        "findings": [_finding(it, report.is_known(it)) for it in report.findings],
+        "known_but_not_seen": [str(it) for it in report.not_seen],
+        "unsupported": list(report.unsupported),
+    }
+
+
+def _guarantee(guarantee: Guarantee) -> dict[str, Json]:
+    return {
+        "kind": guarantee.kind.value,
+        "verdict": guarantee.verdict.value,
+        "due": guarantee.is_due,
+        "reason": guarantee.reason,
+        **asdict(guarantee.tally),
+        "scenarios": {name: asdict(it) for name, it in guarantee.scenarios.items()},
+    }
+
+
+def _finding(finding: Finding, is_known: bool) -> dict[str, Json]:
+    return {
+        "kind": finding.kind.value,
+        "operation": finding.operation,
+        "effect": finding.effect.value,
+        "known": is_known,
+        "text": finding.text,
+        "cause": finding.cause.text,
+        "fix": list(finding.fix),
+        "file_systems": None if finding.file_systems is None else list(finding.file_systems),
+        "name": finding.name,
+        "scenario": None if finding.scenario is None else str(finding.scenario),
+        "history": list(finding.history),
+        "signatures": [str(it) for it in finding.signatures],
+        "repeatable": finding.is_repeatable,
+        "command": finding.command,
+    }
+
+
+def failure_text(report: Report, guarantee: Guarantee) -> str:
+    """Return why a guarantee makes the run fail, or "" if it does not."""
+    findings = [
+        finding
+        for finding in report.new_findings
+        if any(it.kind is guarantee.kind for it in finding.signatures)
+    ]
+    if findings:
+        return "\n\n".join(map(finding_text, findings))
+    return (
+        f"{guarantee.verdict}: {guarantee.reason}" if guarantee.is_due and guarantee.reason else ""
+    )
+
+
+def as_junit(report: Report) -> str:
+    """Return XML with a test case for each guarantee, which fails if it makes the run fail."""
+    suite = ElementTree.Element("testsuite", name=_for_xml(f"lychgate {report.backend}"))
+    for guarantee in report.guarantees:
+        case = ElementTree.SubElement(suite, "testcase", classname="lychgate", name=guarantee.kind)
+        message = _for_xml(guarantee_text(guarantee))
+        if text := failure_text(report, guarantee):
+            tag = "error" if guarantee.verdict is Verdict.ERROR else "failure"
+            ElementTree.SubElement(case, tag, message=message).text = _for_xml(text)
+        elif guarantee.verdict is not Verdict.PASSED:
+            ElementTree.SubElement(case, "skipped", message=message)
+        else:
+            ElementTree.SubElement(case, "system-out").text = message
+    counted = {
+        "tests": "testcase",
+        "failures": "*/failure",
+        "errors": "*/error",
+        "skipped": "*/skipped",
+    }
+    for name, path in counted.items():
+        suite.set(name, str(len(suite.findall(path))))
+    suite.set("time", f"{report.seconds:.1f}")
+    ElementTree.indent(suite)
+    return f'<?xml version="1.0" encoding="UTF-8"?>\n{ElementTree.tostring(suite, "unicode")}\n'
+
+
+def _for_xml(text: str) -> str:
+    """Replace the characters that XML cannot hold."""
+    return "".join(it if it == "\n" or it.isprintable() else "?" for it in text)

@@ -1,0 +1,113 @@
+"""Write a report for a terminal: the findings, a line for each guarantee, and the conclusion."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from lychgate_conformance.finding import UNSYNCED, Finding, Kind
+from lychgate_conformance.report.result import Guarantee, Report, Verdict
+
+
+def as_text(report: Report) -> str:
+    """Return the whole report."""
+    parts = [finding_text(it) for it in report.new_findings]
+    parts.append("\n".join(guarantee_line(it) for it in report.guarantees))
+    parts.append("\n".join([*notes(report), conclusion(report)]))
+    return "\n\n".join(parts)
+
+
+def finding_text(finding: Finding) -> str:
+    """Return a finding. Its title is its signature, which a list of known failures can take."""
+    lines = [_sentence(finding.text), *filter(None, [finding.cause.text])]
+    if finding.file_systems:
+        lines.append(f"This can happen on {_listed(finding.file_systems)}.")
+    elif finding.file_systems is not None:
+        lines.append("POSIX allows this, but the suite has not seen it on ext4, xfs or btrfs.")
+    if finding.fix:
+        count = finding.proof_states
+        lines.append(
+            f"suggested fix, with which all {count:,} crash states that were tried are good:"
+        )
+        lines += [f"  {it}" for it in finding.fix]
+    elif finding.file_systems is not None and finding.cause.trigger in UNSYNCED:
+        lines.append("No fix is suggested, because bad crash states remain whatever is synced.")
+    if finding.history:
+        lines += ["history:", *(f"  {it}" for it in finding.history)]
+    if finding.others:
+        lines += [
+            "these failures seem to have the same cause:",
+            *(f"  {it}" for it in finding.others),
+        ]
+    if not finding.is_repeatable:
+        lines.append("The failure did not happen again in a second run.")
+    lines.append(f"repeat: {finding.command}")
+    return "\n  ".join([f"FAILED  {finding.signature}", *map(_printable, lines)])
+
+
+def _sentence(text: str) -> str:
+    """Give a text its full stop and its capital letter, unless it begins with a method's name."""
+    begins_with_word = text.partition(" ")[0] in ("the", "in", "after")
+    return (text[0].upper() + text[1:] if begins_with_word else text) + "."
+
+
+def _printable(text: str) -> str:
+    """Escape control characters, because a backend's messages and file names may contain any."""
+    return "".join(it if it.isprintable() else ascii(it)[1:-1] for it in text)
+
+
+def _listed(names: tuple[str, ...]) -> str:
+    return " and ".join(filter(None, (", ".join(names[:-1]), names[-1])))
+
+
+def guarantee_line(guarantee: Guarantee) -> str:
+    return f"{guarantee.kind:<10} {guarantee.verdict:<11} {guarantee_text(guarantee)}"
+
+
+def guarantee_text(guarantee: Guarantee) -> str:
+    """Say how many runs have passed, and what was left out."""
+    tally, parts = guarantee.tally, []
+    runs = tally.passed + tally.failed + tally.not_judged
+    if runs:
+        parts.append(f"{tally.passed:,} of {runs:,} {'run' if runs == 1 else 'runs'} passed")
+    if tally.not_judged:
+        parts.append(f"another failure was in the way of {tally.not_judged:,}")
+    if tally.crash_states:
+        parts.append(f"{tally.crash_states:,} crash states were tried")
+    if tally.left_out:
+        parts.append(f"{tally.left_out:,} more runs are possible")
+    return "; ".join(filter(None, [*parts, guarantee.reason]))
+
+
+def notes(report: Report) -> Iterator[str]:
+    """Yield what a reader must know besides the verdicts."""
+    for finding in filter(report.is_known, report.findings):
+        reason = report.options.known[finding.signature]
+        yield f"known failure: {finding.signature}" + (f" ({reason})" if reason else "")
+    for signature in report.not_seen:
+        yield f"The known failure `{signature}` has not shown. If it is fixed, remove its line."
+    if report.unsupported:
+        methods = _listed(report.unsupported)
+        yield f"Calls of {methods} were left out, because the backend does not support them."
+
+
+def conclusion(report: Report) -> str:
+    """Return the last line, which explains the exit code."""
+    due = [it for it in report.guarantees if it.is_due]
+    count = len(report.new_findings)
+    if count:
+        said = f"has {count} {'finding' if count == 1 else 'findings'}"
+    elif any(it.verdict is Verdict.ERROR for it in due):
+        said = "could not be judged, because its adapter or the suite has failed"
+    elif not due:
+        said = "was not tested, because no guarantee that it declares fits the options"
+    elif untested := [it.kind for it in due if it.reason]:
+        said = f"declares guarantees that were not tested: {', '.join(untested)}"
+    else:
+        passed = sum(it.tally.passed for it in due)
+        new = " new" if report.findings else ""
+        said = f"has no{new} finding, and has passed {passed:,} {'run' if passed == 1 else 'runs'}"
+    about = [] if report.is_whole else ["only a part of the suite"]
+    if any(it.kind is Kind.POWER_CUT for it in due):
+        about.append(f"file-system model {report.options.model}")
+    about += [f"seed {report.options.seed}", f"{report.seconds:.0f} s"]
+    return f"{report.backend} {said} ({', '.join(about)})."

@@ -1,1 +1,0 @@
-"""The runner tries the cases on one backend and writes the report."""

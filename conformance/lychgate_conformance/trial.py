@@ -1,0 +1,204 @@
+"""A trial plays one scenario, judges it, and turns what is wrong into findings.
+
+A failure is charged to the weakest interruption that still shows it. So a backend that miscounts is
+not said to lose data in a kill, only because a kill was part of the scenario.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator
+from dataclasses import dataclass, field, replace
+
+from lychgate_conformance.backend import Backend
+from lychgate_conformance.crashes import BadState, Crashes, Habit, violation_of
+from lychgate_conformance.errors import AdapterError
+from lychgate_conformance.finding import Cause, Finding, Kind, Trigger, role_of
+from lychgate_conformance.judge import States, Violation
+from lychgate_conformance.options import Options
+from lychgate_conformance.play import Run, play
+from lychgate_conformance.powercut.micro_ops import DataOp
+from lychgate_conformance.powercut.models import MODELS, VERDICT_MODELS
+from lychgate_conformance.powercut.replay import Cut
+from lychgate_conformance.script import Scenario, Then, Word, Words
+from lychgate_conformance.story import strike_text, told
+
+_CRASH_STATES = 30
+"""This many crash states of a run come on top of the simple ones. A server gets only these."""
+_CRASH_STATES_AGAIN = 6
+"""A run with a strike, and a recovery, get this many."""
+_CRASH_STATES_OF_ONE_CALL = 500
+"""A scenario that ends with its one interrupted call gets enough for every torn write."""
+
+
+@dataclass
+class Trial:
+    """This holds what one scenario has shown."""
+
+    run: Run
+    findings: list[Finding] = field(default_factory=list)
+    bad_states: dict[int, BadState] = field(default_factory=dict)
+    """This maps the place of a finding to its crash state, if it has one."""
+    crash_states: int = 0
+    has_assumed: bool = False
+    """The trial has assumed an fsync that an earlier one found to be missing."""
+
+
+def kind_of(scenario: Scenario) -> Kind:
+    """Return the kind of interruption that a scenario contains."""
+    thens = {it.then for it in scenario.strikes}
+    if any(it.meanwhile for it in scenario.strikes):
+        return Kind.PAUSE
+    if Then.KILL in thens or (not thens and scenario != without_kills(scenario)):
+        return Kind.KILL
+    return Kind.ERROR if thens else Kind.CALLS
+
+
+def without_kills(scenario: Scenario) -> Scenario:
+    """Let each process that a word kills exit normally."""
+
+    def gently(words: Words) -> Words:
+        return tuple(replace(it, verb="exit") if it.verb == "kill" else it for it in words)
+
+    before, during, after = map(gently, (scenario.before, scenario.during, scenario.after))
+    return replace(scenario, before=before, during=during, after=after)
+
+
+def new_store(backend: Backend) -> States:
+    return frozenset([backend.model.empty])
+
+
+def try_history(backend: Backend, name: str, scenario: Scenario, records: bool = False) -> Trial:
+    """Play a scenario, and judge its history."""
+    run = play(backend, scenario, records=records)
+    violation = violation_of(backend, run, new_store(backend))
+    if violation is None:
+        return Trial(run)
+    for weaker in _weaker(backend, scenario):
+        if findings := try_history(backend, name, weaker).findings:
+            return Trial(run, findings)
+    return Trial(run, [finding_of(run, violation, kind_of(scenario), name)])
+
+
+def _weaker(backend: Backend, scenario: Scenario) -> Iterator[Scenario]:
+    """Yield scenarios with less interruption, the weakest first."""
+    others = tuple(word for strike in scenario.strikes for word in strike.meanwhile)
+    if kind_of(scenario) is Kind.CALLS:
+        return
+    yield without_kills(replace(scenario, strikes=(), after=others + scenario.after))
+    if others:
+        yield without_kills(replace(scenario, strikes=(), before=scenario.before + others))
+        alone = (replace(it, meanwhile=()) for it in scenario.strikes if it.then is not Then.GO)
+        if strikes := tuple(alone):
+            yield replace(scenario, strikes=strikes, after=others + scenario.after)
+    elif scenario.strikes and backend.capabilities.survives_process_kill:
+        # A strike may only have ended a process that kept acknowledged changes in memory.
+        rest = (Word(1, "kill"), *scenario.after)
+        yield Scenario(scenario.before + rest, options=scenario.options)
+
+
+def finding_of(run: Run, violation: Violation, kind: Kind, name: str) -> Finding:
+    """Return the finding for a bad history. It names the operation that was struck, if one was."""
+    operation, cause = violation.operation, Cause(Trigger.NOTHING)
+    if run.hits:
+        hit = run.hits[0]
+        if kind is Kind.PAUSE:
+            trigger = Trigger.RACE
+        elif hit.strike.then in (Then.SHORT, Then.ALMOST) and "write" in hit.system_call.name:
+            trigger = Trigger.UNFINISHED_WRITE
+        else:
+            trigger = Trigger.UNFINISHED_CALL
+        text = f"In {hit.call.method}, {'; later, '.join(map(strike_text, run.hits))}."
+        place = "" if trigger is Trigger.UNFINISHED_WRITE else hit.system_call.name
+        # A lasting failure strikes several operations, of which only one may be at fault.
+        is_struck = any(it.struck and it.method == operation for it in run.history)
+        operation = operation if is_struck else hit.call.method
+        cause = Cause(trigger, text, role_of(hit.system_call.path), place)
+    elif kind is Kind.KILL:
+        cause = Cause(Trigger.KILL_BETWEEN_CALLS, "A worker is killed between two calls.")
+    history = tuple(told(run, violation.call))
+    return Finding(
+        kind, operation, violation.effect, violation.text, cause, name, run.scenario, history
+    )
+
+
+def try_crashes(
+    backend: Backend,
+    kind: Kind,
+    name: str,
+    scenario: Scenario,
+    options: Options,
+    habits: Collection[Habit] = (),
+    is_enough: Callable[[Finding], bool] = lambda _: False,
+) -> Trial:
+    """Play a scenario, and judge its history and its crash states.
+
+    The crash is a power cut or, for the kind `kill`, a kill of the backend's server. The search
+    assumes the fsyncs that `habits` lack, and ends at a finding that is enough.
+    """
+    trial = try_history(backend, name, scenario, records=True)
+    if trial.findings:
+        return trial
+    file_system = MODELS["process-kill"] if kind is Kind.KILL else VERDICT_MODELS[options.model]
+    first = Crashes(backend, trial.run, new_store(backend), file_system)
+    if backend.server is not None:
+        _check_data_directory(first)
+    assumed = set(habits)
+
+    def search(crashes: Crashes) -> bool:
+        """Add the bad states of one recording to the trial. Return True if one is enough."""
+        timeline = crashes.assuming(crashes.timeline, assumed)
+        trial.has_assumed |= timeline is not crashes.timeline
+        for bad in crashes.search(timeline, crash_states_max(crashes, options), options.seed):
+            trial.bad_states[len(trial.findings)] = bad
+            trial.findings.append(_finding_in(bad, kind, name, scenario))
+            assumed.update([bad.habit] if bad.habit else [])
+            if is_enough(trial.findings[-1]):
+                return True
+        trial.crash_states += crashes.tried
+        return False
+
+    if search(first) or scenario.strikes or backend.server is not None:
+        return trial
+    # The power may fail again while the store recovers, which is most likely to write after a loss.
+    for cut in sorted(first.good, key=_damage, reverse=True)[: options.samples]:
+        recovery = first.recover(cut, records=True)
+        if violation_of(backend, recovery, first.allowed(cut.at)) is None:
+            second = Crashes(backend, recovery, first.allowed(cut.at), file_system, (first, cut))
+            if search(second):
+                break
+    return trial
+
+
+def _damage(cut: Cut) -> tuple[bool, int, int]:
+    return cut.tear is not None, len(cut.lost), -cut.at
+
+
+def crash_states_max(crashes: Crashes, options: Options) -> int:
+    scenario = crashes.run.scenario
+    if crashes.earlier is not None or scenario.strikes:
+        return options.samples * _CRASH_STATES_AGAIN
+    is_one_call = len(scenario.during) == 1 and not scenario.after and not crashes.has_server
+    return options.samples * (_CRASH_STATES_OF_ONE_CALL if is_one_call else _CRASH_STATES)
+
+
+def _finding_in(bad: BadState, kind: Kind, name: str, scenario: Scenario) -> Finding:
+    violation, recovery = bad.violation, bad.crashes.recover(bad.cut)
+    history = (*bad.crashes.story(bad.cut), *told(recovery, violation.call))
+    about = bad.operation, violation.effect, violation.text, bad.cause
+    return Finding(
+        kind, *about, name, scenario, history, crashes=1 if bad.crashes.earlier is None else 2
+    )
+
+
+def _check_data_directory(crashes: Crashes) -> None:
+    """Raise AdapterError if a server keeps its data elsewhere, which no crash state replaces."""
+    if not any(isinstance(it, DataOp) for it in crashes.recording.disk.log):
+        problem = "it has written to no file there, not even when it was stopped"
+    elif (violation := crashes.violation(Cut(0))) is not None:
+        problem = f"when it starts again on the files from before the run, {violation.text}"
+    else:
+        return
+    raise AdapterError(
+        f"the server does not keep its data in {{dir}}, so the suite cannot crash it: {problem}. "
+        "Give it {dir} for all its data in the command of --server."
+    )

@@ -1,0 +1,77 @@
+"""The suite finds nothing in stores that are correct, however unusual their habits are.
+
+Each store gets every kind of interruption, on the scenarios in which its habit matters.
+`lychgate conform mutants.stores.unusual:Header` runs all scenarios, which takes a minute or two.
+"""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Mapping
+from typing import Any, ClassVar
+
+import pytest
+
+from lychgate_conformance import Effect, Options, Report, Target, run
+from lychgate_conformance.mutants import Mutant
+from mutants.stores.log_queue import LogQueue
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.skipif(not shutil.which("strace"), reason="strace is not installed"),
+]
+
+
+def assert_passed(report: Report) -> None:
+    assert [(it.text, it.command) for it in report.findings] == []
+    assert report.exit_code == 0
+
+
+@pytest.mark.parametrize(
+    ("store", "scenario"),
+    [
+        ("mutants.stores.unusual:OwnIds", "add-task"),
+        ("mutants.stores.unusual:OwnIds", "random-1"),
+        ("mutants.stores.unusual:Header", "add-dead"),
+        ("mutants.stores.unusual:WriterThread", "add-dead"),
+        ("mutants.stores.unusual:OneByOne", "remove-large"),
+        ("mutants.stores.remote:RemoteStore", "add-dead"),
+        ("mutants.stores.remote:RemoteStore", "task:a,task=opaque task:b"),
+        ("mutants.stores.log_queue:LogQueue", "claim-and-ack"),
+        ("examples.sqlite_queue:SqliteQueue", "random-3"),
+    ],
+)
+def test_a_correct_store_passes(store: str, scenario: str) -> None:
+    with Mutant("correct", "", store).running() as backend:
+        assert_passed(run(Target(backend), Options(scenario=scenario)))
+
+
+class Opaque:
+    """This queue cannot list its items or set its clock, and gives only even numbers."""
+
+    capabilities: ClassVar[Mapping[str, object]] = {**LogQueue.capabilities, "dense_numbers": False}
+
+    def __init__(self, path: str) -> None:
+        self.queue = LogQueue(path)
+        self.claim, self.ack, self.close = self.queue.claim, self.queue.ack, self.queue.close
+        self.retry, self.quarantine = self.queue.retry, self.queue.quarantine
+
+    def enqueue(self, payload: bytes) -> Any:
+        self.queue.high += 1
+        return self.queue.enqueue(payload)
+
+
+class OpaqueWithoutFsync(Opaque):
+    def __init__(self, path: str) -> None:
+        super().__init__(path)
+        setattr(self.queue, "sync_file", lambda fd: None)
+
+
+@pytest.mark.parametrize("scenario", ["enqueue", "random-1"])
+def test_a_queue_without_a_list_or_a_clock_passes(scenario: str) -> None:
+    assert_passed(run(Target(Opaque), Options(scenario=scenario)))
+
+
+def test_a_loss_shows_even_in_such_a_queue() -> None:
+    options = Options(kinds=("power-cut",), scenario="enqueue", fail_fast=True, shrinks=False)
+    assert Effect.LOST in [it.effect for it in run(Target(OpaqueWithoutFsync), options).findings]

@@ -1,0 +1,132 @@
+"""A run blames the right interruption, operation and effect, and reports no more than it knows."""
+
+from __future__ import annotations
+
+import shlex
+from typing import Any
+
+import pytest
+
+from conformance import small_stores as stores
+from conformance.languages import needs_strace
+from lychgate_conformance import Effect, Kind, Options, Report, Target, Verdict, run
+from lychgate_conformance.finding import Signature
+from lychgate_conformance.report.text import as_text
+from lychgate_tools.cli import main
+
+REPLACE = "task:b task:a | task:a | task:c"
+
+
+def signatures(report: Report) -> list[str]:
+    return [str(it.signature) for it in report.findings]
+
+
+def verdict(report: Report, kind: Kind) -> Verdict:
+    return next(it.verdict for it in report.guarantees if it.kind is kind)
+
+
+@needs_strace
+def test_a_correct_store_passes_and_the_report_names_what_was_left_out() -> None:
+    report = run(Target(stores.Folder), Options(scenario="add-task-again"))
+    assert report.exit_code == 0, as_text(report)
+    passed = [it.kind for it in report.guarantees if it.verdict is Verdict.PASSED]
+    assert passed == [Kind.CALLS, Kind.KILL, Kind.ERROR, Kind.POWER_CUT]
+    assert "add_dead_task" in report.unsupported and not report.is_whole
+
+
+@needs_strace
+def test_a_missing_fsync_is_named_and_its_fix_is_proven() -> None:
+    report = run(Target(stores.ForgetsTheDirectory), Options(["power-cut"], "add-task"))
+    [finding] = report.findings
+    assert finding.signature == (Kind.POWER_CUT, "add_task", Effect.LOST)
+    assert finding.fix == ("fsync the directory store before add_task returns",)
+    assert finding.file_systems == ("ext4", "xfs", "btrfs")
+
+
+@needs_strace
+def test_one_bug_under_three_interruptions_is_one_finding_without_a_fix() -> None:
+    report = run(Target(stores.DeletesFirst), Options(scenario=REPLACE))
+    [finding] = report.findings
+    assert {it.kind for it in finding.signatures} == {Kind.KILL, Kind.ERROR, Kind.POWER_CUT}
+    assert {it.effect for it in finding.signatures} == {Effect.LOST} and not finding.fix
+    assert "fsync of" not in as_text(report)
+
+
+@needs_strace
+def test_sqlite_with_its_default_setting_loses_a_commit() -> None:
+    store = "lychgate_conformance.backends.sqlite_store:RollbackFull"
+    [finding] = run(Target(store), Options(["power-cut"], "open | task:a | list")).findings
+    assert finding.effect is Effect.LOST and "unlink(store/p-db-journal)" in finding.cause.text
+
+
+@needs_strace
+def test_a_store_whose_writes_cannot_be_recorded_is_not_tested() -> None:
+    store = "lychgate_conformance.mutants.stores.durable:Mapped"
+    assert run(Target(store), Options(["power-cut"], "add-task")).exit_code == 2
+
+
+def test_a_finding_is_shrunk_and_its_command_repeats_it(capsys: pytest.CaptureFixture[str]) -> None:
+    [finding] = run(Target(stores.DeletesFirst), Options(["kill"], REPLACE)).findings
+    assert finding.scenario is not None
+    assert list(map(str, finding.scenario.before)) == ["task:a"] and not finding.scenario.after
+    assert main(shlex.split(finding.command)[1:]) == 1
+    assert "FAILED  kill add_task lost" in capsys.readouterr().out
+
+
+def test_a_known_failure_hides_no_other() -> None:
+    known = {Signature(Kind.ERROR, "add_task", Effect.LOST): "issue 12"}
+    options = Options(["error"], "task:a task:b | task:a done:b |", known=known)
+    assert run(Target(stores.DeletesFirst), options).exit_code == 0
+    report = run(Target(stores.TwoBugs), options)
+    assert report.exit_code == 1
+    assert [str(it.signature) for it in report.new_findings] == ["error remove_task came-back"]
+    assert run(Target(stores.Folder), Options(["error"], known=known, jobs=2)).not_seen == [*known]
+
+
+def test_a_failure_that_needs_no_kill_is_not_charged_to_the_kill() -> None:
+    report = run(Target(stores.KeepsRemoved), Options(["kill"], "remove-task"))
+    assert signatures(report) == ["calls remove_task came-back"]
+    assert verdict(report, Kind.KILL) is Verdict.NOT_TESTED
+
+
+def test_a_known_failure_does_not_make_the_guarantee_that_it_blocks_pass() -> None:
+    known = {Signature(Kind.CALLS, "remove_task", Effect.CAME_BACK): ""}
+    options = Options(["kill"], "remove-task", known=known)
+    assert run(Target(stores.KeepsRemoved), options).exit_code == 2
+
+
+@pytest.mark.parametrize("kind", ["kill", "error", "power-cut"])
+def test_a_declared_guarantee_without_a_run_is_not_tested(kind: str) -> None:
+    report = run(Target(stores.SaysNothingOfFiles), Options([kind], "add-task"))
+    assert report.exit_code == 2 and "uses_path" in as_text(report)
+
+
+@pytest.mark.parametrize(
+    ("store", "kind", "scenario", "found"),
+    [
+        (stores.LacksAnArgument, "calls", "remove-task", "calls remove_task raises"),
+        (stores.Dies, "calls", "remove-task", "calls remove_task dies"),
+        (stores.LiesAboutErrors, "error", "add-task", "error add_task misreported"),
+        (stores.OneTemporaryFile, "pause", "add-task", "pause add_task raises"),
+        (stores.Untidy, "space", "space", "space size wrong-result"),
+        (stores.Untidy, "files", "file-names", "files names wrong-result"),
+        (stores.Untidy, "files", "file-modes", "files modes wrong-result"),
+        (stores.OneTemporaryFile, "threads", "threads", "threads add_task raises"),
+        (stores.OneTemporaryFile, "fork", "fork-both-work", "fork add_task raises"),
+    ],
+)
+def test_the_signature_of_a_bug(store: Any, kind: str, scenario: str, found: str) -> None:
+    assert found in signatures(run(Target(store), Options([kind], scenario, shrinks=False)))
+
+
+@pytest.mark.timed
+def test_a_call_that_sleeps_for_ever_hangs() -> None:
+    report = run(Target(stores.Hangs, call_limit_s=1.0), Options(["calls"], "done:a"))
+    assert signatures(report) == ["calls remove_task hangs"]
+
+
+@pytest.mark.slow
+@needs_strace
+def test_the_rare_call_of_a_long_history_is_interrupted() -> None:
+    report = run(Target(stores.RarelyCareless), Options(["power-cut"], "worn", shrinks=False))
+    assert signatures(report) == ["power-cut remove_task came-back"]

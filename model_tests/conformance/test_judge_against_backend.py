@@ -1,0 +1,231 @@
+"""Hold the suite's judge to TLC's state graph of Backend.tla, history by history.
+
+A history is what callers see: calls that begin, return or fail, and power cuts. The contract allows
+it if some path of the graph shows exactly these events. No rule of the contract is repeated here.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator
+from functools import cache, lru_cache
+from typing import Any, NamedTuple
+
+import pytest
+
+from harness import graph
+from lychgate_conformance import judge
+from lychgate_conformance.capabilities import Capabilities
+from lychgate_conformance.models.tasks import Tasks
+from lychgate_conformance.script import Json, Word
+from lychgate_tools.tlc.values import parse
+
+Record = tuple[str, str]
+OPERATIONS = ("add", "remove", "find")
+SIGNATURES = {
+    "Begin": ("Callers", "Ops", "Records"),
+    **dict.fromkeys(("TakeEffect", "Persist", "Return"), ("Callers",)),
+    "End": ("SUBSET Callers",),
+    "PowerCut": (),
+}
+
+
+class Event(NamedTuple):
+    kind: str  # This is "begin", "return", "fail" or "cut".
+    caller: int = 0
+    operation: str = ""
+    record: Record = ("", "")
+    found: bool | None = None
+
+
+History = tuple[Event, ...]
+
+
+class Bounds(NamedTuple):
+    callers: int
+    records: tuple[Record, ...]
+    calls: int
+    cuts: int
+
+
+def tells(operation: str, record: Record) -> bool:
+    """Tell whether the result says if the record was there. `remove_dead_tasks` returns a count."""
+    return operation == "find" or (operation, record[0]) == ("remove", "dead")
+
+
+# --- what the contract allows -------------------------------------------------------------------
+
+
+class Contract:
+    """Follows all paths of the graph at once. Callers do not see the steps with the event None."""
+
+    def __init__(self, bounds: Bounds) -> None:
+        callers = ", ".join(str(it + 1) for it in range(bounds.callers))
+        tasks = ", ".join(sorted({f'"{task}"' for _, task in bounds.records}))
+        config = f"SPECIFICATION Spec\nCONSTANTS Callers = {{{callers}}} Tasks = {{{tasks}}}"
+        self.graph = graph.load("Backend", config, SIGNATURES)
+        self.after, self._steps = cache(self._after), cache(self._read_steps)
+
+    def _read_steps(self, state: int) -> dict[Event | None, list[int]]:
+        calls: Any = self.graph.value(state, "call")
+        steps: dict[Event | None, list[int]] = defaultdict(list)
+        for label, target in self.graph.edges[state]:
+            action, _, text = label.partition(" ")
+            arguments: Any = parse(text)
+            event = None
+            if action == "PowerCut":
+                event = Event("cut")
+            elif action == "Begin":
+                event = Event("begin", *arguments)
+            elif action == "Return":
+                call = calls[arguments[0] - 1]
+                found = call["found"] if tells(call["op"], call["record"]) else None
+                event = Event("return", arguments[0], call["op"], call["record"], found)
+            elif action == "End":
+                if len(arguments[0]) != 1:
+                    continue  # Several calls can as well end one after the other.
+                [caller] = arguments[0]
+                if calls[caller - 1]["stage"] not in ("idle", "returned"):
+                    event = Event("fail", caller)
+            steps[event].append(target)
+        return steps
+
+    def _after(self, states: frozenset[int], event: Event) -> frozenset[int]:
+        """Return the states after hidden steps and this event. A wrong event leaves none."""
+        seen, todo = set(states), list(states)
+        while todo:
+            new = set(self._steps(todo.pop())[None]) - seen
+            seen |= new
+            todo += new
+        return frozenset(it for state in seen for it in self._steps(state)[event])
+
+
+def histories(bounds: Bounds) -> Iterator[tuple[History, bool]]:
+    """Yield each history that ends with a result, and whether the contract allows it.
+
+    Only a result can be wrong. A forbidden history is not continued.
+    """
+    contract = Contract(bounds)
+    todo: list[tuple[History, frozenset[int]]] = [((), frozenset(contract.graph.initial))]
+    while todo:
+        past, states = todo.pop()
+        for event in next_events(past, bounds):
+            after = contract.after(states, event)
+            if event.found is not None or not after:
+                yield (*past, event), bool(after)
+            if after:
+                todo.append(((*past, event), after))
+
+
+def next_events(past: History, bounds: Bounds) -> Iterator[Event]:
+    """Yield everything that callers could see next, whether the contract allows it or not."""
+    count = Counter(it.kind for it in past)
+    latest = {it.caller: it for it in past[last_cut(past) + 1 :]}
+    running = {caller: it for caller, it in latest.items() if it.kind == "begin"}
+    idle = [it for it in range(1, bounds.callers + 1) if it not in running]
+    if idle and count["begin"] < bounds.calls:
+        for operation in OPERATIONS:
+            yield from (Event("begin", idle[0], operation, it) for it in bounds.records)
+    if count["cut"] < bounds.cuts and 0 < count["begin"] < bounds.calls:
+        yield Event("cut")
+    for caller, begin in running.items():
+        for found in (True, False) if tells(begin.operation, begin.record) else (None,):
+            yield begin._replace(kind="return", found=found)
+        if begin.operation != "find":  # A find that fails is like a find that never ends.
+            yield Event("fail", caller)
+
+
+def last_cut(history: History) -> int:
+    return max((place for place, it in enumerate(history) if it.kind == "cut"), default=-1)
+
+
+# --- what the judge accepts ---------------------------------------------------------------------
+
+STRICT = Tasks(Capabilities(pending_scope="all", fsync_policy="always", strict_after_failure=True))
+LENIENT = Tasks(Capabilities(pending_scope="all", fsync_policy="never", list_order="any"))
+VERBS = {"pending": ("task", "done", "pending"), "dead": ("dead", "drop", "find")}
+
+
+@cache
+def request(operation: str, record: Record) -> tuple[Word, Json]:
+    word = Word(1, VERBS[record[0]][OPERATIONS.index(operation)], record[1])
+    return word, STRICT.request(word, {}, ())
+
+
+def result(event: Event) -> Json:
+    _, added = request("add", event.record)
+    return {
+        ("add", "pending"): event.record[1],
+        ("find", "pending"): [added] if event.found else [],  # The bounds have one pending task.
+        ("find", "dead"): added if event.found else None,
+        ("remove", "dead"): int(bool(event.found)),
+    }.get((event.operation, event.record[0]))
+
+
+def calls_of(events: History) -> list[judge.Call]:
+    """Return the calls of events without a power cut. A call without an end lasts to the last."""
+    calls: list[judge.Call] = []
+    running: dict[int, judge.Call] = {}
+    for now, event in enumerate(events):
+        if event.kind == "begin":
+            word, asked = request(event.operation, event.record)
+            running[event.caller] = judge.Call(word, event.caller, asked, now, len(events))
+            calls.append(running[event.caller])
+        else:
+            running[event.caller].ended = now
+            running[event.caller].reply = {"ok": result(event)} if event.kind == "return" else None
+    return calls
+
+
+@lru_cache(maxsize=64)
+def left_by_cut(model: Tasks, history: History) -> judge.States:
+    """Return the states after a history and a power cut."""
+    start, calls = since_last_cut(model, history)
+    return judge.after_power_cut(model, calls, {}, start)
+
+
+def since_last_cut(model: Tasks, history: History) -> tuple[judge.States, list[judge.Call]]:
+    at = last_cut(history)
+    start = left_by_cut(model, history[:at]) if at >= 0 else frozenset([model.empty])
+    return start, calls_of(history[at + 1 :])
+
+
+def accepts(model: Tasks, history: History) -> bool:
+    try:
+        start, calls = since_last_cut(model, history)
+        judge.judge(model, calls, start)
+    except judge.Violation:
+        return False
+    return True
+
+
+# --- the comparison -----------------------------------------------------------------------------
+
+PENDING, DEAD, OTHER = ("pending", "x"), ("dead", "x"), ("dead", "y")
+SMALL = [Bounds(1, (DEAD,), calls=4, cuts=2), Bounds(1, (PENDING,), calls=4, cuts=1)]
+LARGE = [
+    Bounds(2, (DEAD,), calls=4, cuts=1),
+    Bounds(2, (PENDING,), calls=4, cuts=1),
+    Bounds(2, (PENDING, DEAD), calls=3, cuts=1),
+    Bounds(1, (DEAD, OTHER), calls=3, cuts=1),
+]
+
+
+@pytest.mark.parametrize(
+    "bounds", [*SMALL, *(pytest.param(it, marks=pytest.mark.slow) for it in LARGE)], ids=str
+)
+def test_the_judge_of_a_strict_store_accepts_exactly_what_the_contract_allows(
+    bounds: Bounds,
+) -> None:
+    counts: Counter[bool] = Counter()
+    for history, is_allowed in histories(bounds):
+        assert accepts(STRICT, history) == is_allowed, history
+        counts[is_allowed] += 1
+    print(f"The contract allows {counts[True]} histories, and forbids {counts[False]}.")
+    assert counts[True] and counts[False]
+
+
+@pytest.mark.parametrize("bounds", SMALL, ids=str)
+def test_weaker_capabilities_forbid_nothing_that_the_contract_allows(bounds: Bounds) -> None:
+    for history, is_allowed in histories(bounds):
+        assert accepts(LENIENT, history) or not is_allowed, history

@@ -1,0 +1,62 @@
+"""The suite catches each mutant for the right reason, and a trial that goes wrong says so."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+
+import pytest
+
+from dev.chapters.chapter import switches
+from dev.cli import main as dev
+from lychgate_conformance.mutants import Mutant, catalogue
+from lychgate_tools.ui import ExitCode
+from mutants import trial
+
+MUTANTS = trial.suite_mutants()
+FIRST_WINS = MUTANTS["first-wins"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("mutant", MUTANTS.values(), ids=MUTANTS)
+def test_the_suite_catches_a_mutant(mutant: Mutant) -> None:
+    """If a scenario has changed, `./dev mutants --search NAME` finds the new note."""
+    if program := trial.missing_program(mutant):
+        pytest.skip(f"{program} is not installed")
+    assert trial.problem(mutant) == ""
+
+
+def test_every_mutant_names_a_check() -> None:
+    """The chapters say why the suite cannot see some bugs of the core, and the machine does."""
+    unchecked = [name for name, it in catalogue().items() if not it.notes]
+    assert [name for name in unchecked if name not in switches()] == []
+
+
+def test_a_mutant_without_its_bug_is_missed() -> None:
+    assert "the suite must report" in trial.problem(replace(FIRST_WINS, edits=()))
+
+
+def test_another_effect_does_not_count() -> None:
+    note = str(trial.catch_of(FIRST_WINS)._replace(effect="hangs"))
+    assert "must report hangs" in trial.problem(replace(FIRST_WINS, notes={"suite": note}))
+
+
+def test_a_broken_edit_does_not_count() -> None:
+    edit = FIRST_WINS.edits[0]._replace(old="", new="def add_task(self, *_, **__):\n    undefined")
+    assert "its edit is broken" in trial.problem(replace(FIRST_WINS, edits=(edit,)))
+
+
+def test_a_backend_that_fails_without_the_bug_does_not_count() -> None:
+    note = {"suite": "power-cut first-use lost"}
+    original = Mutant("original", "", "mutants.stores.original_disk:OriginalDisk", notes=note)
+    if program := trial.missing_program(original):
+        pytest.skip(f"{program} is not installed")
+    assert trial.problem(original).startswith("without the bug, it reports lost")
+
+
+def test_the_command_tries_a_mutant(capsys: pytest.CaptureFixture[str]) -> None:
+    assert dev(["mutants", "first-wins", "--json"]) == ExitCode.OK
+    assert json.loads(capsys.readouterr().out)["counts"] == {"caught": 1}
+    assert dev(["mutants", "--search", "first-wins"]) == ExitCode.OK
+    assert "first-wins  caught" in capsys.readouterr().out
+    assert dev(["mutants", "no-such-mutant"]) == ExitCode.USAGE

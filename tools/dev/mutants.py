@@ -1,0 +1,74 @@
+"""`./dev mutants` checks that the conformance suite finds the deliberate bugs that it should.
+
+Each mutant is run on the scenario that its note `suite` names. The suite must report the effect of
+that note, and the same scenario must pass without the bug. `--search` finds such a note for a new
+mutant, by running the whole suite on it until something fails.
+"""
+
+from __future__ import annotations
+
+import argparse
+from collections import Counter
+from functools import partial
+from typing import NamedTuple
+
+from dev.parallel import each
+from lychgate_conformance.mutants import catalogue
+from lychgate_tools.options import positive
+from lychgate_tools.ui import ExitCode, Progress, named, print_json, table
+from mutants import trial
+
+EXAMPLE = """./dev mutants --jobs 2
+  ./dev mutants first-wins no-fsync
+  ./dev mutants --search my-new-bug
+
+exit codes:
+  0 every mutant was caught   1 one was missed   2 one needs a program that is not installed"""
+
+CAUGHT, MISSED, NOT_TRIED = "caught", "MISSED", "not tried"
+
+
+class Result(NamedTuple):
+    name: str
+    verdict: str
+    detail: str
+    """This is the note `suite` of a mutant that was caught, or else the reason for the verdict."""
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("names", nargs="*", metavar="NAME", help="try only these mutants")
+    parser.add_argument(
+        "--search", action="store_true", help="ignore the notes, and try the whole suite"
+    )
+    parser.add_argument("--jobs", type=positive, default=1, metavar="N", help="use N processes")
+
+
+def run(args: argparse.Namespace) -> int:
+    noted = trial.suite_mutants()
+    known = {name: it for name, it in catalogue().items() if it.backend} if args.search else noted
+    names = [named("mutant", it, known).name for it in args.names] or list(noted)
+    results: list[Result] = []
+    with Progress("trying", len(names), "mutants") as progress:
+        for result in each(names, partial(_try, searches=args.search), args.jobs, None):
+            results.append(result)
+            progress.update(len(results), result.name)
+    counts = Counter(it.verdict for it in results)
+    if args.json:
+        print_json({"counts": counts, "mutants": [it._asdict() for it in sorted(results)]})
+    else:
+        print(table(("mutant", "verdict", "kind, scenario and effect"), sorted(results)))
+        print(f"\nThe suite has caught {counts[CAUGHT]} of {len(results)} mutants.")
+    if counts[MISSED]:
+        return ExitCode.SHORT
+    return ExitCode.INCONCLUSIVE if counts[NOT_TRIED] else ExitCode.OK
+
+
+def _try(name: str, searches: bool) -> Result:
+    mutant = catalogue()[name]
+    if program := trial.missing_program(mutant):
+        return Result(name, NOT_TRIED, f"{program} is not installed")
+    if searches:
+        catch = trial.search(mutant)
+        return Result(name, CAUGHT, str(catch)) if catch else Result(name, MISSED, "nothing failed")
+    problem = trial.problem(mutant)
+    return Result(name, MISSED if problem else CAUGHT, problem or mutant.notes["suite"])
