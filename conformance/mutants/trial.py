@@ -61,8 +61,11 @@ def problem(mutant: Mutant) -> str:
 @functools.cache
 def _control_problem(backend: str, kind: str, scenario: str) -> str:
     report = _run(Mutant("control", "", backend), kind, scenario)
-    is_run = any(it.verdict is Verdict.PASSED for it in report.guarantees)
-    return "" if is_run and report.exit_code == 0 else f"without the bug, {_outcome(report)}"
+    # The correct store may make no system call where its mutant does, so "not tested" is good too.
+    is_good = not report.findings and all(
+        it.verdict is not Verdict.ERROR for it in report.guarantees
+    )
+    return "" if is_good else f"without the bug, {_outcome(report)}"
 
 
 def search(mutant: Mutant) -> Catch | None:
@@ -81,5 +84,6 @@ def _run(mutant: Mutant, kind: str = "", scenario: str = "") -> Report:
 
 def _outcome(report: Report) -> str:
     found = [f"it reports {it.effect}: {it.text}" for it in report.findings]
-    verdicts = (f"{it.kind} has the verdict {it.verdict} {it.reason}" for it in report.guarantees)
+    due = (it for it in report.guarantees if it.is_due)
+    verdicts = (f"{it.kind} has the verdict {it.verdict} {it.reason}" for it in due)
     return "; ".join(found or verdicts)
