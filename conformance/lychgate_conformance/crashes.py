@@ -12,8 +12,9 @@ from __future__ import annotations
 
 import json
 from bisect import bisect_right
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
+from random import Random
 from typing import NamedTuple
 
 from lychgate_conformance.backend import Backend
@@ -46,6 +47,9 @@ from lychgate_conformance.powercut.state import CrashState
 from lychgate_conformance.powercut.timeline import Missing, Timeline, sync_for
 from lychgate_conformance.script import Scenario
 from lychgate_conformance.story import strike_text, told
+
+_SERVER_MOMENTS = 6
+"""A server is crashed after this many replies, and at as many moments within calls."""
 
 _LOSSES_MAX = 6
 _LOST_ENTRY: dict[type, Trigger] = {EntryAdd: Trigger.LOST_NAME, EntryDrop: Trigger.LOST_UNLINK}
@@ -159,8 +163,8 @@ class Crashes:
 
         Every moment is tried with nothing lost and with all lost, and `most` states come on top. A
         run with a strike adds only what is new in it, which is what later replies promise. A server
-        starts for each state, so there `most` limits all. With `near`, only the moments of the
-        same call as that crash, and of the next call, are tried.
+        starts for each state, so it gets only a sample of the moments. With `near`, only the
+        moments of the same call as that crash, and of the next call, are tried.
         """
         moments = self.replay.reports if self.run.scenario.strikes else self.replay.moments
         moments = [at for at in moments if self._is_worth_trying(self._finished(at))]
@@ -168,8 +172,9 @@ class Crashes:
             moments = [
                 it for it in moments if 0 <= self._finished(it) - self._finished(near.at) <= 1
             ]
-        every_moment = not self.has_server
-        listing = Listing(timeline, most, moments, seed, every_moment, self._is_possible)
+        if self.has_server:
+            moments = _sample_of(moments, self.replay.reports, Random(seed))
+        listing = Listing(timeline, most, moments, seed, True, self._is_possible)
         return (cut for cut, _, _ in listing.trees())
 
     def _is_worth_trying(self, place: int) -> bool:
@@ -354,3 +359,12 @@ class Crashes:
                 f"  it keeps {cut.tear.length} bytes of {self._call_text(self._torn(cut))}"
             )
         return lines
+
+
+def _sample_of(moments: Sequence[int], replies: Collection[int], chance: Random) -> list[int]:
+    """Return the last moment, a few right after a reply, and a few within a call."""
+    chosen = set(moments[-1:])
+    for is_reply in (True, False):
+        some = [it for it in moments if (it in replies) == is_reply]
+        chosen.update(chance.sample(some, min(len(some), _SERVER_MOMENTS)))
+    return sorted(chosen)
