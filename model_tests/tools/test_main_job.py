@@ -29,7 +29,7 @@ PARTS = [
 ]
 
 
-@pytest.mark.parametrize("part", PARTS, ids=lambda part: part.report)
+@pytest.mark.parametrize("part", [it for it in PARTS if it.prints_json], ids=lambda part: part.key)
 def test_every_part_is_a_valid_command_line(part: JobPart) -> None:
     assert parse([*part.command, "--json"]).json
 
@@ -80,8 +80,8 @@ def test_the_verdict_names_each_part_that_did_not_pass(code: int) -> None:
 
 
 def test_the_last_line_says_what_a_machine_without_strace_left_out() -> None:
-    assert "strace" in main_job.left_out(everything=False, has_strace=False)
-    assert "strace" not in main_job.left_out(everything=False, has_strace=True)
+    assert "strace" in main_job.left_out(has_strace=False)
+    assert "strace" not in main_job.left_out(has_strace=True)
 
 
 def test_the_directory_must_be_writable(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -112,7 +112,6 @@ def test_a_summary_counts_only_what_went_as_expected() -> None:
     failed = {"models": [walked, sampled | {"failure": "live differs"}], "not_walked": {}}
     assert "differs from N" in main_job.summarise(failed)
     assert main_job.summarise({"counts": {"pass": 3, "fail": 0}}) == "3 pass"
-    assert main_job.summarise([{"verdict": "confirmed"}] * 2) == "2 confirmed"
 
 
 @pytest.mark.parametrize("everything", [[], ["--all"]])
@@ -123,7 +122,8 @@ def test_a_run_whose_parts_crash_ends_with_a_page_that_has_checked_nothing(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     """Each part ends with Python's exit code 1, which must not count as a failed check."""
-    monkeypatch.setattr(main_job, "_MODULES", dict.fromkeys(main_job._MODULES, "no_such_module"))
+    crashing = (sys.executable, "-m", "no_such_module")
+    monkeypatch.setattr(main_job, "_PROGRAMS", dict.fromkeys(main_job._PROGRAMS, crashing))
     monkeypatch.setattr("lychgate_tools.tlc.toolchain.find", lambda: None)
     monkeypatch.delenv("COLUMNS", raising=False)
     (tmp_path / "index.html").write_text("the verdicts of an earlier run")
@@ -133,6 +133,23 @@ def test_a_run_whose_parts_crash_ends_with_a_page_that_has_checked_nothing(
     assert last.endswith(str(tmp_path / "index.html"))
     html = (tmp_path / "index.html").read_text(encoding="utf-8")
     assert html.count("? not checked") == 18 and "No module named no_such_module" in html
+
+
+@pytest.mark.parametrize(("printed", "code"), [("3 passed", 0), ("1 failed, 2 passed", 1)])
+def test_one_part_runs_alone_and_names_the_others(
+    printed: str,
+    code: int,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    tests = ("sh", "-c", f"echo '{printed} in 0.5s'; exit {code}")
+    monkeypatch.setattr(main_job, "_PROGRAMS", {"./test": tests})
+    assert dev(["run", "--report", str(tmp_path), "--part", "tests"]) == code
+    out, err = capsys.readouterr()
+    assert err.startswith("This run takes about")
+    assert f"the tests: {printed}" in out
+    assert "Left out: the other parts (check, machine, disk," in " ".join(out.split())
 
 
 def test_ctrl_c_ends_the_run_and_all_that_it_has_started(tmp_path: Path) -> None:
