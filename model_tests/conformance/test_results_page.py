@@ -17,7 +17,7 @@ pytestmark = pytest.mark.slow
 
 PAGE = Path(__file__).parents[2] / "docs" / "results.md"
 PASSED = Outcome("passed", "", runs=7)
-LOST = Outcome("failed", "", bug=Bug("lost", "the task 'a' is lost", "| task:a |", "", ["ext4"]))
+LOST = Outcome("failed", "", bug=Bug("lost", "the task 'a' is lost", "", "ext4"))
 
 
 def row(store: str, **outcomes: Outcome) -> str:

@@ -6,6 +6,7 @@ and on the descriptions in the adapters.
 
 from __future__ import annotations
 
+import html
 import json
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -33,8 +34,8 @@ _READING = f"""- Each store ran one scenario, `{SCENARIO}`. It opens a new store
   [adapter](../conformance/examples/third_party/__init__.py),
   which may have bugs too. To add your package, submit its adapter.
 - A power cut *may* leave what is shown, because the [file-system model](crash-handbook.md)
-  `portable` allows all that POSIX does. "Only POSIX" means that the models of ext4, XFS and Btrfs
-  did not show the bug.
+  `portable` allows all that POSIX does. A store that fails is tried again under the model of ext4,
+  and "not seen on ext4" means that it has passed that run.
 - No package documents what happens when a system call fails. If a package promises durable writes,
   we expect that promise to hold after a failed call too.
 - [results.json](results.json) has the command for every cell, and the reason for each one that was
@@ -42,8 +43,8 @@ _READING = f"""- Each store ran one scenario, `{SCENARIO}`. It opens a new store
 """
 _FINDINGS = """## Findings
 
-For each kind of interruption, we show the bug that can happen on the most file systems, with the
-shortest scenario that the suite has found for it.
+For each kind of interruption, we show the first bug that the suite has found. There may be more.
+The command also shrinks the scenario, and suggests a fix if it can prove one.
 """
 _EFFECTS = {
     "lost": "loses tasks",
@@ -97,6 +98,13 @@ def _parts(stores: Sequence[Measured]) -> Iterator[str]:
     yield _READING
     environments = dict.fromkeys(it.environment for it in stores)
     yield f"The stores were measured on {', and on '.join(environments)}."
+    names = {it.spec for it in stores}
+    if others := [it for it in map(spec, all_stores()) if it not in names]:
+        listed = ", ".join(f"`{it.rpartition('.')[2]}`" for it in others)
+        yield (
+            f"These adapters have not been measured with the present suite: {listed}. "
+            "`./dev results --store NAME` measures one."
+        )
     yield _FINDINGS
     for name, settings in groupby(stores, lambda it: _peer(it).name):
         if lines := [line for it in settings for line in _findings(it)]:
@@ -133,7 +141,7 @@ def _cell(store: Measured, kind: str) -> str:
     if bug := outcome.bug:
         anchor = re.sub(r"[^\w\- ]", "", _peer(store).name.lower()).replace(" ", "-")
         link = f"[{_EFFECTS.get(bug.effect, bug.effect)}](#{anchor})"
-        link += ", only POSIX" if bug.file_systems == [] else ""
+        link += ", not seen on ext4" if kind == "power-cut" and bug.model != "ext4" else ""
         is_broken = is_promised and bug.effect not in _peer(store).allows
         return f"**{link}**" if is_broken else f"{link} (not promised)"
     if outcome.verdict != "passed":
@@ -147,14 +155,8 @@ def _findings(store: Measured) -> Iterator[str]:
     for kind, heading in KINDS.items():
         outcome = store.outcomes[kind]
         if bug := outcome.bug:
-            sentences = [
-                f"In `{bug.scenario}`, {bug.text.replace('`', '').rstrip('.')}.",
-                bug.cause,
-                f"The models of these file systems show it: {', '.join(bug.file_systems)}."
-                if bug.file_systems
-                else "",
-            ]
+            text = f"{bug.text[:1].upper()}{bug.text[1:].rstrip('.')}. {bug.cause}".strip()
             yield (
                 f"- **{heading.capitalize()}**, version {store.version}, {_setting(store)}. "
-                f"{' '.join(filter(None, sentences))}<br>`{outcome.command}`"
+                f"{html.escape(text, quote=False).replace('*', '&#42;')}<br>`{outcome.command}`"
             )

@@ -34,10 +34,9 @@ class Bug:
 
     effect: str
     text: str
-    scenario: str
     cause: str
-    file_systems: list[str] | None
-    """The models of these real file systems show the bug. It is None without a power cut."""
+    model: str
+    """The bug was found under this file-system model."""
 
 
 @dataclass(frozen=True)
@@ -87,23 +86,32 @@ def _outcome(store: type[Listed], kind: str) -> Outcome:
     needed = {"survives_process_kill": True, **(DURABLE if kind == "power-cut" else {})}
     declared = {"survives_process_kill": True, **store.capabilities}
     more = {name: it for name, it in needed.items() if declared.get(name) != it}
+    outcome = _run(store, kind, more, "portable")
+    if kind == "power-cut" and outcome.bug:
+        on_ext4 = _run(store, kind, more, "ext4")
+        return on_ext4 if on_ext4.bug else outcome
+    return outcome
+
+
+def _run(store: type[Listed], kind: str, more: dict[str, object], model: str) -> Outcome:
+    """Run the scenario up to its first failure. `more` overrides the store's capabilities."""
     server = _server(store.peer) if store.peer.server else None
-    report = run(Target(spec(store), more, server), Options(kinds=(kind,), scenario=SCENARIO))
+    options = Options((kind,), SCENARIO, model=model, fail_fast=True, shrinks=False)
+    report = run(Target(spec(store), more, server), options)
     [guarantee] = (it for it in report.guarantees if it.kind == kind)
     words = ["lychgate", "conform", spec(store), "--only", kind, "--scenario", SCENARIO]
+    words += ["--fail-fast"] + (["--model", model] if kind == "power-cut" else [])
     for name, value in more.items():
         words += ["--capability", f"{name}={as_word(value)}"]
     for option, text in (("--server", store.peer.server), ("--server-setup", store.peer.setup)):
         words += [option, text] if text else []
-    # We show the bug that can happen on the most file systems.
-    worst = max(report.findings, key=lambda it: len(it.file_systems or ()), default=None)
     return Outcome(
         str(guarantee.verdict),
         guarantee.reason,
         guarantee.tally.passed + guarantee.tally.failed,
         guarantee.tally.crash_states,
         shlex.join(words),
-        None if worst is None else _bug(worst),
+        next((_bug(it, model) for it in report.findings), None),
     )
 
 
@@ -112,10 +120,8 @@ def _server(peer: Peer) -> ServerCommand:
     return ServerCommand(words, setup, user="nobody" if os.geteuid() == 0 else "")
 
 
-def _bug(finding: Finding) -> Bug:
-    text, cause = _lasting(finding.text), _lasting(finding.cause.text)
-    systems = None if finding.file_systems is None else list(finding.file_systems)
-    return Bug(str(finding.effect), text, str(finding.scenario), cause, systems)
+def _bug(finding: Finding, model: str) -> Bug:
+    return Bug(str(finding.effect), _lasting(finding.text), _lasting(finding.cause.text), model)
 
 
 def _lasting(text: str) -> str:
