@@ -202,37 +202,6 @@ class Instance:
         self._names.update({name + suffix: it for name, it in variables.items()})
 
 
-@pytest.mark.parametrize(
-    "model",
-    [
-        "DeadLetterThreads",
-        pytest.param("DeadLetter", marks=pytest.mark.slow),
-        pytest.param("DeadLetterTasks", marks=pytest.mark.slow),
-    ],
-)
-def test_the_proof_is_about_the_graph_that_tlc_finds(model: str) -> None:
-    """The models have two threads, two workers and two tasks. Neither side may have more steps."""
-    found, design = graph.load(*graph.source_of(model)), Design(PROGRAMS)
-    values = [
-        {name: found.value(number, name) for name in found.variables}
-        for number in range(len(found.states))
-    ]
-    instance = Instance(design, values[0])
-    now, states = instance.function(_state_source(NOW)), []
-    for value in values:
-        instance.enter(value)
-        states.append(now())
-    assert len(set(states)) == len(states), "the translation must tell all states apart"
-    assert all(instance.function(_source(axiom))() for axiom in proof.FILE_AXIOMS)
-    initial = instance.function(_state_source(design.initial()))()
-    assert [states[number] for number in found.initial] == [initial]
-    actions = {name: instance.outcomes(*terms) for name, terms in design.actions().items()}
-    for value, edges in zip(values, found.edges, strict=True):
-        instance.enter(value)
-        steps = {(name, state) for name, outcomes in actions.items() for state in outcomes()}
-        assert steps == {(action, states[target]) for action, target in edges}
-
-
 PROVED = [*Design(PROGRAMS).guarantees(NOW), *Design(PROGRAMS).step_guarantees(NOW, NEXT)]
 BROKEN = {
     name: [
@@ -275,3 +244,34 @@ def test_a_guarantee_of_the_proof_fails_exactly_where_tlc_says(guarantee: str, n
         instance.enter(after, "_next")
         values.append(holds())
     assert values == [True] * (len(states) - 1) + [False]
+
+
+@pytest.mark.parametrize(
+    "model",
+    [
+        "DeadLetterThreads",
+        pytest.param("DeadLetter", marks=pytest.mark.slow),
+        pytest.param("DeadLetterTasks", marks=pytest.mark.slow),
+    ],
+)
+def test_the_proof_is_about_the_graph_that_tlc_finds(model: str) -> None:
+    """The models have two threads, two workers and two tasks. Neither side may have more steps."""
+    found, design = graph.load(*graph.source_of(model)), Design(PROGRAMS)
+    values = [
+        {name: found.value(number, name) for name in found.variables}
+        for number in range(len(found.states))
+    ]
+    instance = Instance(design, values[0])
+    now, states = instance.function(_state_source(NOW)), []
+    for value in values:
+        instance.enter(value)
+        states.append(now())
+    assert len(set(states)) == len(states), "the translation must tell all states apart"
+    assert all(instance.function(_source(axiom))() for axiom in proof.FILE_AXIOMS)
+    initial = instance.function(_state_source(design.initial()))()
+    assert [states[number] for number in found.initial] == [initial]
+    actions = {name: instance.outcomes(*terms) for name, terms in design.actions().items()}
+    for value, edges in zip(values, found.edges, strict=True):
+        instance.enter(value)
+        steps = {(name, state) for name, outcomes in actions.items() for state in outcomes()}
+        assert steps == {(action, states[target]) for action, target in edges}

@@ -265,6 +265,8 @@ def complaint(said: str) -> str:
     lines = [line.strip() for line in said.splitlines() if line.strip()]
     starts = ("Encountered", "Lexical error", "*** Errors:", "Cannot find")
     at = next((i for i, line in enumerate(lines) if line.startswith(starts)), None)
+    if at is None and "NullPointerException" in said:  # TLC 2.15 says nothing else about this.
+        return 'SANY could not read a file. Does each begin with "---- MODULE Name ----"?'
     if at is None:
         rest = [line for line in lines if not line.startswith(("Parsing file", "Semantic proc"))]
         return rest[-1] if rest else "SANY rejected the specification"
