@@ -10,7 +10,16 @@ from pathlib import Path
 
 import pytest
 
-from lychgate import DeliveryQueue, Disk, StorageError
+from lychgate import (
+    DeliveryQueue,
+    Disk,
+    Limits,
+    Queue,
+    Registry,
+    StorageError,
+    StoreUnavailable,
+    TaskCall,
+)
 from lychgate.disk.os_fs import OsFs
 
 
@@ -68,3 +77,37 @@ def test_a_log_that_is_adopted(tmp_path: Path) -> None:
         disk.add_task("another")
     with Disk(tmp_path, fs=SmallDevice(tmp_path, used(tmp_path) + size + 1000)) as disk:
         assert len(disk.pending_tasks()) == 22
+
+
+@pytest.mark.parametrize("large_is_first", [False, True])
+def test_a_log_that_is_too_large_stops_no_other_task(tmp_path: Path, large_is_first: bool) -> None:
+    """The worker reports the error when it has nothing else to do, and no task runs twice."""
+    tasks, ran = Registry(), list[str]()
+    note = tasks.task(name="note")(lambda word: ran.append(word))
+    with Queue(Disk(tmp_path), registry=tasks) as large:
+        large.enqueue_many([TaskCall(note, "x" * 1000)] * 20)
+    [log] = tmp_path.glob("deferred-0-*-*-*")
+    log.rename(tmp_path / f"deferred-0-{1970 if large_is_first else 9999}0101-1-{'0' * 16}")
+    with Queue(Disk(tmp_path), registry=tasks) as small:
+        small.enqueue(note, "small")
+    disk = Disk(tmp_path, fs=SmallDevice(tmp_path, used(tmp_path) + 10_000))
+    with Queue(disk, Limits(1, store_timeout=0), registry=tasks) as queue:
+        queue.enqueue(note, "own")
+        with pytest.raises(StoreUnavailable, match="free bytes"):
+            queue.run(until_idle=True)
+    assert sorted(ran) == ["own", "small"]
+    with Queue(Disk(tmp_path), registry=tasks) as queue:
+        queue.run(until_idle=True)
+    assert len(ran) == 22
+
+
+def test_a_log_that_is_rewritten(tmp_path: Path) -> None:
+    """After a write has failed, each call first copies the waiting tasks to a new file."""
+    disk = Disk(tmp_path, fs=(device := SmallDevice(tmp_path, 30_000)))
+    disk.add_tasks([("x" * 1000, None)] * 20)
+    assert needed(lambda: disk.add_task("x" * 15_000)) > 35_000
+    assert needed(disk.sync) < (size := needed(lambda: disk.add_task("small")))
+    device._size = used(tmp_path) + size
+    with disk:
+        disk.add_task("small")
+        assert len(disk.pending_tasks()) == 21

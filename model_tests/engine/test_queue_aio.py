@@ -4,8 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import signal
+import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -206,3 +210,47 @@ def test_a_task_that_was_cancelled_earlier_can_still_run_the_queue() -> None:
 
     asyncio.run(drain_at_the_end())
     assert memory.pending_tasks() == []
+
+
+def leave(code: int, number: int, frame: object) -> None:
+    signal.signal(number, signal.SIG_IGN)
+    sys.exit(code)
+
+
+@pytest.mark.parametrize(
+    ("handler", "error"),
+    [
+        (signal.default_int_handler, KeyboardInterrupt),
+        (lambda *_: sys.exit(), SystemExit),
+        (partial(leave, 1), SystemExit),
+        (None, KeyboardInterrupt),
+        (None, SystemExit),
+    ],
+)
+def test_an_exit_ends_the_program_only_if_a_signal_handler_has_raised_it(
+    handler: Any, error: type[BaseException]
+) -> None:
+    """It then costs no attempt. Without a handler, the task itself raises the error (U7)."""
+    tasks, memory = Registry(), Memory()
+
+    @tasks.task(max_retries=0)
+    async def work() -> None:
+        if handler is None:
+            raise error
+        signal.raise_signal(signal.SIGUSR1)
+
+    async def main() -> None:
+        queue = aio.Queue(memory, registry=tasks)
+        await queue.enqueue(work)
+        await queue.run(until_idle=True)
+
+    before = signal.signal(signal.SIGUSR1, handler or signal.SIG_IGN)
+    try:
+        with pytest.raises(error) if handler else nullcontext():
+            asyncio.run(main())
+    finally:
+        signal.signal(signal.SIGUSR1, before)
+    jobs: list[Any] = [job for _, job, _ in memory.pending_tasks()]
+    assert [job["attempts"] for job in jobs] == ([0] if handler else [])
+    assert len(memory.list_dead_tasks()) == (0 if handler else 1)
+    assert not any(row.claim or row.was_interrupted for row in memory.rows.values())

@@ -5,6 +5,7 @@ from __future__ import annotations
 import sqlite3
 import threading
 import time
+from collections.abc import Callable
 from contextlib import closing
 from typing import Any
 
@@ -21,6 +22,7 @@ from lychgate_tools.sql_server import SqlServer
 from sql.database import ask, do
 
 TASKS = Registry()
+ANY_TYPE = ["CAST(x'ff' AS text)", "x'ff'", "''", "'12 monkeys'", "1.5"]
 
 
 @TASKS.task(name="?", max_retries=0)
@@ -131,3 +133,46 @@ def test_all_calls_share_the_last_connection_of_a_full_server(
         backend._pool._drop_idle()
         with pytest.raises(SqlError, match="too many connections"):  # Nobody can lend one.
             backend._pool.read("read", lambda db: db.rows("SELECT 1"), Lane.HEARTBEAT)
+
+
+def spoil_each_column(url: str, table: str, value: str, add_row: Callable[[], object]) -> int:
+    """Add a row for each column of an SQLite table, and store `value` there. Return the count."""
+    query = f"SELECT name FROM pragma_table_info('{table}') WHERE NOT (pk AND type LIKE 'integer')"
+    columns = [name for (name,) in ask(url, query)]
+    newest = f"SELECT max(rowid) FROM {table}"
+    for column in columns:
+        add_row()
+        do(url, f"UPDATE {table} SET {column} = {value} WHERE rowid = ({newest})")
+    return len(columns)
+
+
+@pytest.mark.parametrize("value", ANY_TYPE)
+def test_any_value_in_any_column_of_a_task_stops_no_other(sqlite_url: str, value: str) -> None:
+    """SQLite enforces neither the type of a column, nor that a text is UTF-8 (D39)."""
+    tasks, ran = Registry(), list[str]()
+    note = tasks.task(name="note")(lambda word: ran.append(word))
+    with Queue(Sql(sqlite_url), Limits(1, store_timeout=0), registry=tasks) as queue:
+        count = spoil_each_column(
+            sqlite_url, "lychgate_tasks", value, lambda: queue.enqueue(note, "bad")
+        )
+        queue.enqueue(note, "good")
+        queue.run(until_idle=True)
+        assert ran.count("good") == 1 and "queue_claims_lost" not in queue.stats()
+        # Only a bad due time, owner, codec or payload, or an interruption, holds a task back.
+        assert ran.count("bad") >= count - 5 and queue.depth().waiting <= 4
+
+
+@pytest.mark.parametrize("value", ANY_TYPE)
+def test_any_value_in_any_column_of_a_dead_task_stops_no_other(sqlite_url: str, value: str) -> None:
+    with Queue(backend := Sql(sqlite_url), registry=TASKS) as queue:
+        ids = map(str, range(100))
+        count = spoil_each_column(
+            sqlite_url,
+            "lychgate_dead_tasks",
+            value,
+            lambda: backend.add_dead_task(next(ids), JOB, "no", "?", 1),
+        )
+        assert len(backend.list_dead_tasks()) == count
+        assert main(["dead", "list", sqlite_url]) == 0
+        assert len(queue.retry_all_dead()) == count - 2, "two have a bad codec or payload"
+        assert len(backend.list_dead_tasks()) == 2

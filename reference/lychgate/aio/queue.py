@@ -24,7 +24,7 @@ from lychgate.queue.options import Enqueuer, Options, TaskCall, split_options
 from lychgate.queue.policy import Limits
 from lychgate.queue.process import Processes, Setup
 from lychgate.queue.runner import Abort, Hook
-from lychgate.queue.signals import stopping_on_signals
+from lychgate.queue.signals import is_from_signal, stopping_on_signals
 from lychgate.queue.store import Receipt
 from lychgate.queue.task import Registry, Task, registry
 from lychgate.queue.worker import Worker
@@ -225,7 +225,7 @@ class Coroutines:
         errors: list[BaseException | None] = []
 
         def begin() -> None:
-            task = self._loop.create_task(_error_of(coroutine))
+            task = self._loop.create_task(self._error_of(coroutine))
             self._tasks.add(task)
             task.add_done_callback(end)
 
@@ -235,8 +235,9 @@ class Coroutines:
             if self._cancellations() > self._earlier_cancellations:
                 # A loop that ends cancels all its tasks, which counts as a stop and not a failure.
                 self.worker.end_grace()
+            was_stopped = task.cancelled() or task.exception() is not None
             with ended:
-                errors.append(asyncio.CancelledError() if task.cancelled() else task.result())
+                errors.append(asyncio.CancelledError() if was_stopped else task.result())
                 ended.notify_all()
 
         with suppress(RuntimeError):  # The loop is closed, which the wait below notices.
@@ -252,6 +253,17 @@ class Coroutines:
         if (error := errors.pop()) is not None:
             raise error
 
+    async def _error_of(self, coroutine: Coroutine[Any, Any, None]) -> BaseException | None:
+        """Return what a task raises, because its SystemExit would otherwise end the event loop."""
+        try:
+            await coroutine
+        except BaseException as error:
+            if not is_from_signal(error):
+                return error
+            self.worker.end_grace()  # The program is to end, and no task is to blame.
+            raise
+        return None
+
     def _cancellations(self) -> int:
         return 0 if self._run is None else self._run.cancelling()
 
@@ -261,12 +273,3 @@ class Coroutines:
             task.cancel()
         if self._tasks:
             await asyncio.wait(self._tasks, timeout=CLEAN_UP_S)
-
-
-async def _error_of(coroutine: Coroutine[Any, Any, None]) -> BaseException | None:
-    """Return what a coroutine raises, because SystemExit would otherwise end the event loop."""
-    try:
-        await coroutine
-    except BaseException as error:
-        return error
-    return None

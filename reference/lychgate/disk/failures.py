@@ -2,20 +2,28 @@
 
 from __future__ import annotations
 
+import errno
+from collections.abc import Callable
+
 from lychgate.errors import LychgateError, StorageError
+
+_NO_ROOM = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 
 
 class Reporting:
     """Turns an `OSError` in its `with` block into a `StorageError` (F2).
 
     `action` and `path` are for the message. `definite` says that a block which fails has certainly
-    changed nothing.
+    changed nothing. If there was no room, `needs` returns the free bytes that the next try needs.
     """
 
-    def __init__(self, action: str, path: str, definite: bool = True) -> None:
+    def __init__(
+        self, action: str, path: str, definite: bool = True, needs: Callable[[], int] | None = None
+    ) -> None:
         self._action = action
         self._path = path
         self.definite = definite
+        self._needs = needs
 
     def __enter__(self) -> Reporting:
         return self
@@ -25,4 +33,7 @@ class Reporting:
         # core's `LockTimeout`, or comes from a signal handler of the caller.
         if isinstance(error, OSError) and error.errno and not isinstance(error, LychgateError):
             path = str(error.filename or self._path)
-            raise StorageError(self._action, error, path, self.definite) from error
+            action = self._action
+            if self._needs is not None and error.errno in _NO_ROOM and (size := self._needs()):
+                action += f", which needs {size:,} free bytes,"
+            raise StorageError(action, error, path, self.definite) from error

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import errno
 import math
+from collections.abc import Iterable
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -93,10 +94,15 @@ class Tasks:
         """Adopt all orphans, and return the lines that were adopted since the last call (W15).
 
         This includes those that `pending` or a failed call has adopted, unless they have changed.
+        An orphan that cannot be adopted is an error only when there is nothing else to return.
         """
 
         def collect() -> list[bytes]:
-            self._adopt_orphans()
+            try:
+                self._adopt_orphans()
+            except StorageError:
+                if not self._adopted:
+                    raise
             keys, self._adopted = self._adopted, {}
             return [self._wal.waiting[key] for key in keys if key in self._wal.waiting]
 
@@ -117,7 +123,8 @@ class Tasks:
                 with suppress(StorageError):  # `Wal.close` tries again, with a new file.
                     self._sync()
             finally:
-                with Reporting("close", self._directory, definite=False):
+                size = self._size()  # `Wal.close` forgets the tasks.
+                with Reporting("close", self._directory, definite=False, needs=lambda: size):
                     self._wal.close()
 
         self.writers.alone(close_log)
@@ -144,7 +151,8 @@ class Tasks:
 
     def _append(self, lines: list[bytes]) -> None:
         # A write that fails leaves its last line torn, but it may have completed earlier ones.
-        with Reporting("writing the log", self._directory, definite=len(lines) == 1):
+        definite = len(lines) == 1
+        with Reporting("writing the log", self._directory, definite, lambda: self._size(lines)):
             try:
                 self._wal.append(lines)
             except OSError:
@@ -158,7 +166,7 @@ class Tasks:
             self._sync()
 
     def _sync(self) -> None:
-        with Reporting("the fsync of the log", self._directory, definite=False):
+        with Reporting("the fsync of the log", self._directory, definite=False, needs=self._size):
             try:
                 self._wal.sync()
             except OSError as error:
@@ -169,16 +177,29 @@ class Tasks:
                 self._wal.sync()  # This writes the tasks from memory to a new file (D37).
         self._fsync_timer.stop()
 
+    def _size(self, new_lines: Iterable[bytes] = ()) -> int:
+        """Return the bytes of a rewritten log with these lines. A rewrite follows every failure."""
+        return sum(map(len, self._wal.waiting.values())) + sum(map(len, new_lines))
+
     def _adopt_orphans(self) -> None:
+        """Try every orphan, because a small one may fit. Then raise the first error."""
         self._check_open()
         with Reporting("listing the logs", self._directory):
             paths = self._wal.paths()
+        errors: list[StorageError] = []
         for path in paths:
-            if path != self._wal.own_path and (orphan := self._adopt(path)):
+            try:
+                orphan = None if path == self._wal.own_path else self._adopt(path)
+            except StorageError as error:
+                errors.append(error)
+                continue
+            if orphan is not None:
                 self._adopted |= dict.fromkeys(orphan.tasks)
                 self.ids.observe_all(orphan.tasks)
                 self._stats.count("wal_files_merged")
                 self._stats.count("wal_lines_skipped", orphan.skipped)
+        if errors:
+            raise errors[0]
 
     def _adopt(self, path: str) -> Replay | None:
         try:
@@ -188,8 +209,8 @@ class Tasks:
                 message = f"the log {path!r} cannot be read ({error.strerror}); check that file"
                 self._stats.report("wal_files_unreadable", message)
                 return None
-            size = sum(map(len, orphan.tasks.values()))
-            with Reporting(f"adopting a log, which needs {size:,} free bytes,", self._directory):
+            size = max(self._size(), sum(map(len, orphan.tasks.values())))
+            with Reporting("adopting a log", self._directory, needs=lambda: size):
                 raise
 
     def _may_adopt(self, path: str) -> bool:

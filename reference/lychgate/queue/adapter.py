@@ -89,6 +89,33 @@ class Held:
         self.backend.remove_task(task_id)
 
 
+class _NoWorkerWarning:
+    """Warns once if this process has kept tasks for `WARN_AFTER_S`, and runs no worker."""
+
+    def __init__(self, clock: Clock, threads: Threads) -> None:
+        self._clock = clock
+        self._lock = threads.lock()
+        self._has_worker = self._has_warned = False
+        self._warn_at = math.inf
+
+    def set_worker(self, has_worker: bool) -> None:
+        with self._lock:
+            self._has_worker, self._warn_at = has_worker, math.inf
+
+    def note_new_task(self) -> None:
+        with self._lock:
+            if not (self._has_worker or self._has_warned):
+                self._warn_at = min(self._warn_at, self._clock.elapsed() + WARN_AFTER_S)
+
+    def warn_if_due(self) -> float:
+        """Return the seconds after which to call again, or infinity."""
+        with self._lock:
+            if self._clock.elapsed() >= self._warn_at:
+                log.warning(_NO_WORKER, WARN_AFTER_S)
+                self._warn_at, self._has_warned = math.inf, True
+            return max(0.0, self._warn_at - self._clock.elapsed())
+
+
 class BackendStore:
     lease = math.inf
     poll_interval = 0.2
@@ -98,6 +125,7 @@ class BackendStore:
         self._codec = codec_of(backend)
         self._clock = clock
         self._stats = stats
+        self._warning = _NoWorkerWarning(clock, threads)
         self._ticker = Ticker(self._tick, clock, threads, stats)
         self._tokens = count(1)
         self._choosing = threads.lock()  # One thread at a time reads, adopts and picks tasks.
@@ -107,10 +135,10 @@ class BackendStore:
         self._waiting: dict[str, PendingTask] = {}
         self._timetable = Timetable(clock)  # It may have further entries, which are out of date.
         self._held: dict[Slot, Held] = {}
-        self._being_added: set[str] = set()  # `_add` is writing these, and will then keep them.
-        self._in_doubt: set[str] = set()  # The backend may lack these, because a write failed.
-        self._has_worker = self._has_warned = False
-        self._warn_at = math.inf
+        # `_add` will put these ids into `_waiting` when its write ends, so nobody else may.
+        self._being_added: set[str] = set()
+        # Memory has these tasks, but their write has failed, so the backend may lack them.
+        self._maybe_unstored: set[str] = set()
 
     def put(self, tasks: Sequence[NewTask]) -> list[Receipt]:
         if any(task.key is not None for task in tasks):
@@ -167,24 +195,24 @@ class BackendStore:
         return self.finish(claim, outcome), self.claim(claim.slot)
 
     def heartbeat(self, worker_id: str) -> float:
-        """Note that a worker runs. Tick, so that even a short-lived one drops expired tasks."""
-        with self._state:
-            self._has_worker, self._warn_at = True, math.inf
-        self._tick(self._clock.now())
+        """Renew nothing, because there is no lease. This call only says that a worker runs."""
+        self._warning.set_worker(True)
+        self._tick(self._clock.now())  # Even a short-lived worker must drop expired dead tasks.
         return _HEARTBEAT_S
 
     def leave(self, worker_id: str) -> None:
         """Forget the claims. The next worker finds their field `running` in the backend."""
         with self._choosing, self._state:
             self._held.clear()
-            self._has_read_tasks = self._has_worker = False
+            self._has_read_tasks, self._next_adoption = False, -math.inf
+        self._warning.set_worker(False)
         self._sync()
 
     def retry_dead(self, successors: Sequence[tuple[str, NewTask]]) -> None:
         """Add, sync and remove, in this order. A crash may leave a task in both places (U4)."""
         with self._choosing:
             with self._state:  # An earlier call may have added a successor, which may run now.
-                stored = (self._waiting.keys() | self._running()) - self._in_doubt
+                stored = (self._waiting.keys() | self._running()) - self._maybe_unstored
             self._add([task for _, task in successors if task.task_id not in stored])  # RetryDead
         self._sync()  # FsyncSuccessor
         self._backend.remove_dead_tasks([dead_id for dead_id, _ in successors])  # RemoveDead
@@ -197,7 +225,7 @@ class BackendStore:
         if isinstance(self._backend, SupportsDepth):
             return self._backend.depth()
         with self._choosing:
-            if not self._has_read_tasks:
+            if not self._has_read_tasks and not self._held:
                 self._read_tasks()
         with self._state:
             now, waiting, held = self._clock.now(), list(self._waiting.values()), len(self._held)
@@ -215,30 +243,33 @@ class BackendStore:
         """Write new tasks to the backend, and keep those in memory that it may now have."""
         copies = [(task.task_id, self._as_stored(task.value), task.publish_at) for task in tasks]
         ids = [task.task_id for task in tasks]
-        stored = tried = 0  # The backend has the first `stored` tasks, and may have all `tried`.
+        confirmed = 0  # The backend certainly has this many of the tasks, counted from the first.
+        sent = 0  # It may have this many.
         with self._ticker.changing():
             try:
                 with self._state:
                     self._being_added.update(ids)
                 if len(tasks) > 1 and isinstance(self._backend, SupportsAddTasks):
-                    tried = len(tasks)
+                    sent = len(tasks)
                     self._backend.add_tasks([(it.value, it.publish_at) for it in tasks], ids)
-                    stored = tried
-                for task in tasks[stored:]:
-                    tried += 1
-                    self._backend.add_task(task.value, task.publish_at, task.task_id)
-                    stored += 1
+                    confirmed = sent
+                else:
+                    for task in tasks:
+                        sent += 1
+                        self._backend.add_task(task.value, task.publish_at, task.task_id)
+                        confirmed = sent
             except BaseException as error:
-                tried = stored if had_no_effect(error) else tried
+                if had_no_effect(error):
+                    sent = confirmed
                 raise
             finally:
                 with self._state:
                     self._being_added.difference_update(ids)
-                    self._in_doubt.difference_update(ids[:stored])
-                    self._in_doubt.update(ids[stored:tried])
-                    self._keep(copies[:tried])
-                    if tried and not (self._has_worker or self._has_warned):
-                        self._warn_at = min(self._warn_at, self._clock.elapsed() + WARN_AFTER_S)
+                    self._maybe_unstored.difference_update(ids[:confirmed])
+                    self._maybe_unstored.update(ids[confirmed:sent])
+                    self._keep(copies[:sent])
+                if sent:
+                    self._warning.note_new_task()
 
     def _as_stored(self, value: object) -> object:
         """Return what a run after a restart would get, so that the first run gets the same."""
@@ -266,15 +297,15 @@ class BackendStore:
                 running = {**value, RUNNING: True}
                 self._backend.add_task(running, held.publish_at, held.claim.task_id)
             with self._state:
-                self._in_doubt.discard(held.claim.task_id)
+                self._maybe_unstored.discard(held.claim.task_id)
 
     def _choose(self, slot: Slot) -> Held | None:
         """Let the slot hold the oldest due task."""
         with self._choosing:
-            if not self._has_read_tasks:
-                self._read_tasks()
-                self._has_read_tasks = True
-            self._adopt_tasks()
+            if isinstance(self._backend, SupportsAdoptTasks):
+                self._adopt_tasks(self._backend)
+            else:
+                self._read_tasks_once()
             with self._state:
                 running = self._running()
                 while due := self._timetable.pop():
@@ -292,29 +323,46 @@ class BackendStore:
         self._held[slot] = Held(claim, publish_at, self._backend)
         return self._held[slot]
 
+    def _read_tasks_once(self) -> None:
+        if not self._has_read_tasks and not self._held:  # A held task would look interrupted.
+            self._read_tasks()
+            self._has_read_tasks = True
+
     def _read_tasks(self) -> None:
         """Replace the tasks in memory by those of the backend. No slot holds a claim."""
         if isinstance(self._backend, Nil):
             return  # It stores nothing, so memory has the only copy.
         with self._state:
-            self._waiting, self._timetable = {}, Timetable(self._clock)
-        self._keep_stored(self._backend.pending_tasks())
+            known, self._waiting, self._timetable = self._waiting, {}, Timetable(self._clock)
+        try:
+            self._keep_stored(self._backend.pending_tasks())
+        except Exception:
+            with self._state:
+                self._keep(known.values())
+            raise
 
-    def _adopt_tasks(self) -> None:
-        """Take over the tasks of processes that have ended since the worker started (W15)."""
-        with self._state:
-            has_due_task = self._timetable.count_due() > 0
-        if has_due_task and self._clock.elapsed() < self._next_adoption:
+    def _adopt_tasks(self, backend: SupportsAdoptTasks) -> None:
+        """Take over the tasks of ended processes (W15).
+
+        A log that cannot be adopted must not stop other tasks, so we raise only if none is due.
+        """
+        if self._has_due_task() and self._clock.elapsed() < self._next_adoption:
             return
         self._next_adoption = self._clock.elapsed() + ADOPT_EVERY_S
         try:
-            if isinstance(self._backend, SupportsAdoptTasks):
-                self._keep_stored(self._backend.adopt_tasks())
+            try:
+                self._read_tasks_once()
+            finally:  # A read that fails may still have adopted some of the logs.
+                self._keep_stored(backend.adopt_tasks())
         except Exception:
-            if not has_due_task:
+            if not self._has_due_task():
                 raise
-            log.exception("No tasks could be adopted, so the worker goes on with its own.")
+            log.exception("Not all tasks could be adopted, so the worker goes on with the others.")
             self._stats.count("queue_store_errors")
+
+    def _has_due_task(self) -> bool:
+        with self._state:
+            return self._timetable.count_due() > 0
 
     def _keep_stored(self, tasks: list[PendingTask]) -> None:
         """Remember tasks that the backend has returned, unless `_add` will still do that."""
@@ -332,12 +380,7 @@ class BackendStore:
 
     def _tick(self, now: float) -> float | None:
         """Do what is due at `now`, and return when to call again."""
-        with self._state:
-            until_warning = self._warn_at - self._clock.elapsed()
-            if until_warning <= 0:
-                log.warning(_NO_WORKER, WARN_AFTER_S)
-                self._warn_at = until_warning = math.inf
-                self._has_warned = True
+        until_warning = self._warning.warn_if_due()
         due_at = self._backend.tick(now) if isinstance(self._backend, SupportsTick) else None
         due_at = min(now + until_warning, math.inf if due_at is None else due_at)
         return None if due_at == math.inf else due_at

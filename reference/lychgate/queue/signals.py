@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import dis
+import inspect
 import os
 import signal
 import threading
+import traceback
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
+from itertools import pairwise
 from types import FrameType
 from typing import Any
 
@@ -43,6 +47,29 @@ def stopping_on_signals(stop: Callable[[], None], forwarded: Collection[int]) ->
         yield
     finally:
         _restore_handlers()
+
+
+def is_from_signal(error: BaseException) -> bool:
+    """Return True if a signal handler has raised this error in order to end the program (U7).
+
+    A handler runs in the midst of any code of the main thread. Only the traceback tells its error
+    from one that this code has raised.
+    """
+    last = error.__traceback__
+    if last is None or not isinstance(error, KeyboardInterrupt | SystemExit):
+        return False
+    # We know a handler by its argument, which is the frame that it has interrupted.
+    for (caller, _), (called, _) in pairwise(traceback.walk_tb(last)):
+        arguments = inspect.getargvalues(called)
+        values = [arguments.locals.get(name) for name in arguments.args]
+        rest = arguments.locals.get(arguments.varargs or "")
+        if any(value is caller for value in (*values, *(rest if type(rest) is tuple else ()))):
+            return True
+    # Python's own handler of SIGINT has no frame, so its error comes from no `raise` statement.
+    while last.tb_next is not None:
+        last = last.tb_next
+    instruction = dis.opname[last.tb_frame.f_code.co_code[last.tb_lasti]]
+    return isinstance(error, KeyboardInterrupt) and instruction != "RAISE_VARARGS"
 
 
 def _restore_handlers() -> None:

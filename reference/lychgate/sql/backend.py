@@ -33,6 +33,7 @@ from lychgate.sql.rows import (
     dead_row,
     dead_task,
     given_up,
+    id_of_row,
     new_row,
     shown,
     stored_id,
@@ -208,7 +209,7 @@ class Sql:
             caller.tokens.update({row.id: row.token for row in rows})
         self._stats.count("claims_given_up", dead_count)
         return [
-            (shown(row.id), decode_value(self.codec, row.codec, row.data), row.publish_at)
+            (id_of_row(row.id), decode_value(self.codec, row.codec, row.data), row.publish_at)
             for row in rows
         ]
 

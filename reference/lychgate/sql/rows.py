@@ -19,6 +19,7 @@ from lychgate.records import (
     Codec,
     DeadTask,
     Undecodable,
+    as_number,
     check_id,
     checked_time,
     decode_value,
@@ -108,6 +109,7 @@ def stored(text: str) -> str:
 
 def shown(text: str) -> str:
     """Undo `stored`. Return text that another program has written unchanged."""
+    text = as_text(text)
     try:
         value = json.loads(f'"{text}"')
     except ValueError:
@@ -143,6 +145,17 @@ def id_of_row(key: str) -> str:
 def as_bytes(data: object) -> bytes:
     """Return the content of a binary column, into which SQLite lets other programs write text."""
     return bytes(data) if isinstance(data, bytes | memoryview) else str(data).encode()
+
+
+def as_text(text: object) -> str:
+    """Return the content of a text column, into which SQLite lets other programs write bytes."""
+    return text if isinstance(text, str) else as_bytes(text).decode(errors="replace")
+
+
+def task_row(row: Row) -> TaskRow:
+    """Return a row that was read. Its id stays as it is, because statements must find it again."""
+    key, token, interruptions, codec, data, publish_at = row
+    return TaskRow(key, token, interruptions, as_text(codec), as_bytes(data), as_number(publish_at))
 
 
 def encoded(codec: Codec, value: object) -> Payload:
@@ -212,11 +225,11 @@ def dead_task(codec: Codec, row: Row) -> DeadTask:
     return DeadTask(
         task_id=id_of_row(key),
         task_class=shown(kind),
-        attempts=attempts,
-        context=decode_value(codec, name, as_bytes(data)),
+        attempts=attempts if isinstance(attempts, int) else 0,
+        context=decode_value(codec, as_text(name), as_bytes(data)),
         error_class=public_name(shown(failure)),
         error_message=shown(message),
-        failed_at=failed_at,
-        enqueued_at=enqueued,
+        failed_at=as_number(failed_at) or 0.0,
+        enqueued_at=as_number(enqueued),
         traceback=shown(traceback or ""),
     )

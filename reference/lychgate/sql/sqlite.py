@@ -13,6 +13,7 @@ to the same files, because SQLite would otherwise go on writing into a deleted d
 
 from __future__ import annotations
 
+import re
 import sqlite3
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
@@ -34,23 +35,41 @@ Remedies = dict[str, str]
 _NOW = "((julianday('now') - 2440587.5) * 86400.0)"
 
 
+class _InvalidText(bytes):
+    """Holds a text that is not UTF-8, which SQLite lets other programs store (D39)."""
+
+
+def _decoded(text: bytes) -> str | _InvalidText:
+    try:
+        return text.decode()
+    except UnicodeDecodeError:
+        return _InvalidText(text)
+
+
 class SqliteConnection:
     """This is one connection to a SQLite database."""
 
     def __init__(self, inner: sqlite3.Connection, now: Callable[[], Values]) -> None:
         self.inner = inner
+        inner.text_factory = _decoded
         self._read_clock = now
         self._now = NONE
         self.check: Callable[[], None] = lambda: None  # This raises if the files were replaced.
 
     def rows(self, statement: str, values: Values = NONE) -> list[Row]:
-        return self.inner.execute(statement, {**values, **self._now}).fetchall()
+        return self._execute(statement, values).fetchall()
 
     def change(self, statement: str, values: Values = NONE) -> int:
-        return self.inner.execute(statement, {**values, **self._now}).rowcount
+        return self._execute(statement, values).rowcount
 
     def change_each(self, statement: str, values: Sequence[Values]) -> None:
         self.inner.executemany(statement, ({**each, **self._now} for each in values))
+
+    def _execute(self, statement: str, values: Values) -> sqlite3.Cursor:
+        for name, value in values.items():
+            if isinstance(value, _InvalidText):  # It is bound as a blob, which equals no text.
+                statement = re.sub(rf":{name}\b", f"CAST(:{name} AS text)", statement)
+        return self.inner.execute(statement, {**values, **self._now})
 
     def has_hung_up(self) -> bool:
         return False

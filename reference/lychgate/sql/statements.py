@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
 from lychgate.sql.driver import Connection, Row, Values, Words
-from lychgate.sql.rows import Clocks, DeadRow, NewRow, Payload, TaskRow
+from lychgate.sql.rows import Clocks, DeadRow, NewRow, Payload, TaskRow, as_text, task_row
 
 MANY = 200
 """One IN list has at most this many values, and one request adds or reads at most this many rows.
@@ -44,7 +44,8 @@ class Fence(NamedTuple):
 
 
 _FENCE = "id = :id AND owner_id = :owner AND token = :token"
-_TASK = "id, token, interruptions, codec, serialized_task, publish_at"
+# Adding 0 makes a number of a counter into which SQLite has let another program write text (D39).
+_TASK = "id, token + 0, interruptions + 0, codec, serialized_task, publish_at"
 _UNCLAIMED = "owner_id = NULL, slot = NULL, claimed_at = NULL, overdue_since = NULL"
 _CLAIMED = "owner_id = :owner, slot = :slot, claimed_at = {now}, token = token + 1, task_key = NULL"
 _DUE_TASKS = "lychgate_tasks{by_due} WHERE owner_id IS NULL AND due_at <= {now}"
@@ -146,12 +147,12 @@ class Statements:
         values = {"owner": owner, "slot": slot}
         rows = db.rows(self._say(f"SELECT {_TASK} FROM {_SLOT}{{lock}}"), values)
         self._set(db, "claimed_at = {now}", [row[0] for row in rows])
-        return [TaskRow(*row) for row in rows]
+        return [task_row(row) for row in rows]
 
     def claim(self, db: Connection, owner: str, slot: int | None, count: int = 1) -> list[TaskRow]:
         """Claim the oldest due tasks, and free their keys (Q5)."""
         due = f"SELECT {_TASK} FROM {_DUE_TASKS} ORDER BY due_at, id LIMIT {count}{{skip}}"
-        rows = [TaskRow(*row) for row in db.rows(self._say(due))]
+        rows = [task_row(row) for row in db.rows(self._say(due))]
         self._set(db, _CLAIMED, [row.id for row in rows], owner=owner, slot=slot)
         return [row._replace(token=row.token + 1) for row in rows]
 
@@ -161,7 +162,7 @@ class Statements:
 
     def claims_of(self, db: Connection, owner: str) -> list[TaskRow]:
         claims = f"SELECT {_TASK} FROM lychgate_tasks WHERE owner_id = :owner ORDER BY due_at, id"
-        return [TaskRow(*row) for row in db.rows(claims, {"owner": owner})]
+        return [task_row(row) for row in db.rows(claims, {"owner": owner})]
 
     # The following methods are fenced. They return False if the claim has ended.
 
@@ -188,7 +189,7 @@ class Statements:
     ) -> tuple[bool, list[TaskRow]]:
         """Do `delete` and, if it succeeds, `claim`, in one statement. Only PostgreSQL can."""
         rows = db.rows(self._say(_DELETE_AND_CLAIM), {**fence._asdict(), "slot": slot})
-        return bool(rows), [TaskRow(*row) for row in rows if row[0] is not None]
+        return bool(rows), [task_row(row) for row in rows if row[0] is not None]
 
     def dead_letter(self, db: Connection, fence: Fence, row: DeadRow) -> bool:
         if not self.delete(db, fence):
@@ -317,7 +318,7 @@ class Statements:
         """Delete every record of these ids. Return the ids that had one."""
         self.lock_dead(db)
         found: set[str] = set()
-        for names, listed in _lists(sorted(set(task_ids))):
+        for names, listed in _lists(sorted(set(task_ids), key=as_text)):
             records = f"lychgate_dead_tasks WHERE task_id IN ({names})"
             rows = db.rows(self._say(f"SELECT task_id FROM {records}{{lock}}"), listed)
             found.update(task_id for (task_id,) in rows)

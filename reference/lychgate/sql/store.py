@@ -31,7 +31,6 @@ from lychgate.sql.rows import (
     Clocks,
     NewRow,
     TaskRow,
-    as_bytes,
     dead_row,
     encoded,
     id_of_row,
@@ -169,7 +168,7 @@ class SqlStore:
         if not rows:
             return None
         [row] = rows
-        value = decode_value(self._codec, row.codec, as_bytes(row.data))
+        value = decode_value(self._codec, row.codec, row.data)
         return Claim(slot, id_of_row(row.id), row.token, value, row.interruptions > 0)
 
     def heartbeat(self, worker_id: str) -> float:
