@@ -75,7 +75,8 @@ class Tasks:
         self._wal = Wal(fs, directory, prefix)
         self.writers = GroupCommit[Change](threads, self._write)
         self._fsync_timer = Timer(fsync_frequency)
-        self._adopted: dict[bytes, None] = {}  # `newly_adopted` has not yet returned these keys.
+        # `newly_adopted` has not yet returned these keys. The value says whether `pending` has.
+        self._adopted: dict[bytes, bool] = {}
         self._foreign: dict[str, Status] = {}  # These logs are read again only if they change.
         self.is_closed = False
 
@@ -86,6 +87,7 @@ class Tasks:
             self._adopt_orphans()
             with suppress(StorageError):  # A reader needs no fsync, and the next writer is told.
                 self._sync_if_due(self._fs.now())
+            self._adopted = dict.fromkeys(self._adopted, True)
             return list(self._wal.waiting.values())
 
         return self.writers.alone(collect)
@@ -94,14 +96,14 @@ class Tasks:
         """Adopt all orphans, and return the lines that were adopted since the last call (W15).
 
         This includes those that `pending` or a failed call has adopted, unless they have changed.
-        An orphan that cannot be adopted is an error only when there is nothing else to return.
+        An orphan that cannot be adopted is an error only when we have no new task to return.
         """
 
         def collect() -> list[bytes]:
             try:
                 self._adopt_orphans()
             except StorageError:
-                if not self._adopted:
+                if all(self._adopted.values()):
                     raise
             keys, self._adopted = self._adopted, {}
             return [self._wal.waiting[key] for key in keys if key in self._wal.waiting]
@@ -194,7 +196,7 @@ class Tasks:
                 errors.append(error)
                 continue
             if orphan is not None:
-                self._adopted |= dict.fromkeys(orphan.tasks)
+                self._adopted |= dict.fromkeys(orphan.tasks, False)
                 self.ids.observe_all(orphan.tasks)
                 self._stats.count("wal_files_merged")
                 self._stats.count("wal_lines_skipped", orphan.skipped)
