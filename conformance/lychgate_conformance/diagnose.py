@@ -23,7 +23,7 @@ Evidence = tuple[Finding, BadState | None]
 _SHRINKS_MAX = 200
 """The suite tries this many shorter scenarios."""
 _SHRINKS_WITH_CRASHES_MAX = 12
-_PROOF_STATES = 150
+_PROOF_STATES = 100
 """The proof of a fix tries this many more crash states than the search did."""
 
 
@@ -31,7 +31,7 @@ def diagnose(backend: Backend, finding: Finding, options: Options) -> Finding:
     """Return the finding with the shortest scenario that was found, and for a power cut its fix."""
     if finding.scenario is None or finding.effect is Effect.HANGS:  # Each hang takes long.
         return finding
-    has_crash = finding.crashes > 0
+    has_crash, original = finding.crashes > 0, finding.scenario
 
     def is_same(other: Finding) -> bool:
         has_cause = other.cause.trigger is finding.cause.trigger
@@ -40,8 +40,11 @@ def diagnose(backend: Backend, finding: Finding, options: Options) -> Finding:
         )
 
     def again(scenario: Scenario) -> Evidence | None:
-        if has_crash:
-            trial = try_crashes(backend, finding.kind, finding.name, scenario, options, (), is_same)
+        if has_crash:  # A shorter scenario must not get more crash states, which would be slow.
+            states_max = crash_states_max(backend, original, options)
+            trial = try_crashes(
+                backend, finding.kind, finding.name, scenario, options, (), is_same, states_max
+            )
         else:
             trial = try_history(backend, finding.name, scenario)
         for place, it in enumerate(trial.findings):
@@ -59,9 +62,9 @@ def diagnose(backend: Backend, finding: Finding, options: Options) -> Finding:
             shrunk, bad = _shrunk(finding.scenario, evidence, again, most)
             if bad is None or finding.kind is not Kind.POWER_CUT:
                 return shrunk
-            return _with_fix(
-                replace(shrunk, file_systems=_file_systems(bad, options)), bad, options
-            )
+            most = crash_states_max(backend, original, options) + _PROOF_STATES * options.samples
+            shrunk = replace(shrunk, file_systems=_file_systems(bad, most, options))
+            return _with_fix(shrunk, bad, most, options)
     finally:
         backend.end_workers()
 
@@ -87,15 +90,11 @@ def _shrunk(
     return evidence
 
 
-def _proof_size(bad: BadState, options: Options) -> int:
-    return crash_states_max(bad.crashes, options) + _PROOF_STATES * options.samples
-
-
-def _file_systems(bad: BadState, options: Options) -> tuple[str, ...]:
+def _file_systems(bad: BadState, most: int, options: Options) -> tuple[str, ...]:
     """Return the real file systems under whose models the same cause does harm."""
     if options.model in FILE_SYSTEMS:
         return (options.model,)
-    crashes, most = bad.crashes, _proof_size(bad, options)
+    crashes = bad.crashes
 
     def has_the_cause(timeline: Timeline) -> bool:
         causes = (it.cause for it in crashes.search(timeline, most, options.seed, bad.cut))
@@ -105,11 +104,11 @@ def _file_systems(bad: BadState, options: Options) -> tuple[str, ...]:
     return tuple(name for name, timeline in timelines.items() if has_the_cause(timeline))
 
 
-def _with_fix(finding: Finding, bad: BadState, options: Options) -> Finding:
+def _with_fix(finding: Finding, bad: BadState, most: int, options: Options) -> Finding:
     """Add the fsyncs that the scenario lacks, but only if no bad state remains with them."""
     if bad.habit is None:
         return finding
-    crashes, most = bad.crashes, _proof_size(bad, options)
+    crashes = bad.crashes
 
     def search(timeline: Timeline) -> tuple[list[Cut], int]:
         cuts = list(crashes.cuts(timeline, most, options.seed))

@@ -129,11 +129,13 @@ def try_crashes(
     options: Options,
     habits: Collection[Habit] = (),
     is_enough: Callable[[Finding], bool] = lambda _: False,
+    most: int = 0,
 ) -> Trial:
     """Play a scenario, and judge its history and its crash states.
 
     The crash is a power cut or, for the kind `kill`, a kill of the backend's server. The search
-    assumes the fsyncs that `habits` lack, and ends at a finding that is enough.
+    assumes the fsyncs that `habits` lack, and ends at a finding that is enough. `most` replaces
+    the usual number of crash states.
     """
     trial = try_history(backend, name, scenario, records=True)
     if trial.findings:
@@ -144,11 +146,11 @@ def try_crashes(
         _check_data_directory(first)
     assumed = set(habits)
 
-    def search(crashes: Crashes) -> bool:
+    def search(crashes: Crashes, states_max: int) -> bool:
         """Add the bad states of one recording to the trial. Return True if one is enough."""
         timeline = crashes.assuming(crashes.timeline, assumed)
         trial.has_assumed |= timeline is not crashes.timeline
-        for bad in crashes.search(timeline, crash_states_max(crashes, options), options.seed):
+        for bad in crashes.search(timeline, states_max, options.seed):
             trial.bad_states[len(trial.findings)] = bad
             trial.findings.append(_finding_in(bad, kind, name, scenario))
             assumed.update([bad.habit] if bad.habit else [])
@@ -157,14 +159,15 @@ def try_crashes(
         trial.crash_states += crashes.tried
         return False
 
-    if search(first) or scenario.strikes or backend.server is not None:
+    most = most or crash_states_max(backend, scenario, options)
+    if search(first, most) or scenario.strikes or backend.server is not None:
         return trial
     # The power may fail again while the store recovers, which is most likely to write after a loss.
     for cut in sorted(first.good, key=_damage, reverse=True)[: options.samples]:
         recovery = first.recover(cut, records=True)
         if violation_of(backend, recovery, first.allowed(cut.at)) is None:
             second = Crashes(backend, recovery, first.allowed(cut.at), file_system, (first, cut))
-            if search(second):
+            if search(second, options.samples * _CRASH_STATES_AGAIN):
                 break
     return trial
 
@@ -173,11 +176,11 @@ def _damage(cut: Cut) -> tuple[bool, int, int]:
     return cut.tear is not None, len(cut.lost), -cut.at
 
 
-def crash_states_max(crashes: Crashes, options: Options) -> int:
-    scenario = crashes.run.scenario
-    if crashes.earlier is not None or scenario.strikes:
+def crash_states_max(backend: Backend, scenario: Scenario, options: Options) -> int:
+    """Return how many crash states of a scenario are tried on top of the simple ones."""
+    if scenario.strikes:
         return options.samples * _CRASH_STATES_AGAIN
-    is_one_call = len(scenario.during) == 1 and not scenario.after and not crashes.has_server
+    is_one_call = len(scenario.during) == 1 and not scenario.after and backend.server is None
     return options.samples * (_CRASH_STATES_OF_ONE_CALL if is_one_call else _CRASH_STATES)
 
 
