@@ -52,6 +52,7 @@ _SERVER_MOMENTS = 6
 """A server is crashed after this many replies, and at as many moments within calls."""
 
 _LOSSES_MAX = 6
+_CALLS_AFTER_FAILED_SYNC = 3
 _LOST_ENTRY: dict[type, Trigger] = {EntryAdd: Trigger.LOST_NAME, EntryDrop: Trigger.LOST_UNLINK}
 
 
@@ -166,7 +167,9 @@ class Crashes:
         starts for each state, so it gets only a sample of the moments. With `near`, only the
         moments of the same call as that crash, and of the next call, are tried.
         """
-        moments = self.replay.reports if self.run.scenario.strikes else self.replay.moments
+        moments = self.replay.moments
+        if self.run.scenario.strikes:
+            moments = sorted({*self.replay.reports, *self._after_failed_sync()})
         moments = [at for at in moments if self._is_worth_trying(self._finished(at))]
         if near is not None:
             moments = [
@@ -176,6 +179,14 @@ class Crashes:
             moments = _sample_of(moments, self.replay.reports, Random(seed))
         listing = Listing(timeline, most, moments, seed, True, self._is_possible)
         return (cut for cut, _, _ in listing.trees())
+
+    def _after_failed_sync(self) -> list[int]:
+        """Return the moments of the few calls after a failed fsync, whose data is lost."""
+        if not self.timeline.discarded:
+            return []
+        failed_at = min(self.timeline.discarded.values())
+        last = self._finished(failed_at) + _CALLS_AFTER_FAILED_SYNC
+        return [at for at in self.replay.moments if at >= failed_at and self._finished(at) <= last]
 
     def _is_worth_trying(self, place: int) -> bool:
         """Tell whether to crash during this call of the history. Routine needs no second look."""

@@ -71,14 +71,21 @@ def fork_parent_dies(backend: Backend, player: Player) -> None:
 
 
 def space(backend: Backend, player: Player) -> None:
-    """After much data has come and gone, the files hold less than half of it."""
+    """After much data has come and gone, the files have grown by less than half of it."""
     if backend.capabilities.limits:  # Such a queue may use all the room that it is given.
         player.options = {"segment_bytes": 1 << 20, "segments_max": 8}
+    player.do(words("open"))
+    at_first = _size(player.world)
     player.do(backend.model.churn * _ROUNDS)
+    if any(it.method == "remove_task" and it.code == "unsupported" for it in player.run.history):
+        raise NotTested(
+            "the backend cannot remove tasks, so set its capability reclaims_space to no"
+        )
     stored = sum(len(json.dumps(it.request)) for it in player.run.history if it.returned)
-    size = sum(it.stat().st_size for it in _files(player.world))
+    size = _size(player.world) - at_first
     if size > stored / 2:
-        text = f"after {stored // 10**6} MB came and went, the files hold {size // 10**6} MB"
+        text = f"after {stored // 10**6} MB came and went, the files have grown by "
+        text += f"{size // 10**6} MB, although the backend has the capability reclaims_space"
         raise Violation(Effect.WRONG_RESULT, "size", text)
 
 
@@ -112,6 +119,10 @@ def file_modes(backend: Backend, player: Player) -> None:
     for file in _files(player.world):
         if (mode := stat.S_IMODE(file.stat().st_mode)) & 0o077:
             raise Violation(Effect.WRONG_RESULT, "modes", f"{file.name} has the mode {mode:04o}")
+
+
+def _size(directory: Path) -> int:
+    return sum(it.stat().st_size for it in _files(directory))
 
 
 def _files(directory: Path) -> list[Path]:

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field, replace
 from random import Random
 
 from lychgate_conformance import examples
+from lychgate_conformance.adapter.schema import load
 from lychgate_conformance.backend import Backend
 from lychgate_conformance.capabilities import Capabilities
 from lychgate_conformance.crashes import Habit
@@ -23,13 +24,14 @@ from lychgate_conformance.judge import Effect
 from lychgate_conformance.options import Options
 from lychgate_conformance.play import ENDS
 from lychgate_conformance.powercut.strace import need_strace
-from lychgate_conformance.script import Scenario, Strike, Then, Word, Words, scenario
+from lychgate_conformance.script import Json, Scenario, Strike, Then, Word, Words, scenario
 from lychgate_conformance.trial import Trial, kind_of, try_crashes, try_history, without_kills
 
 Strikes = tuple[Strike, ...]
 Numbered = Mapping[int, SystemCall]
 """This maps the number of a system call in its run to the call."""
 
+_SIZE_MAX = 100_000_000
 _AFTER_THE_LAST = 99_999
 """No run has this many system calls, so a kill at this number follows the last reply."""
 
@@ -150,11 +152,24 @@ def _parsed(backend: Backend, text: str) -> Scenario:
         others = (word for strike in found.strikes for word in strike.meanwhile)
         for word in (*found.before, *found.during, *found.after, *others):
             if word.verb not in ENDS:
-                backend.model.request(word, found.options, [])
+                _check_word(backend, word, found.options)
     except ValueError as error:
         what = f"{text!r} is neither the name nor the text of a scenario: {error}"
         raise UsageError(f"{what} (`lychgate conform --list` shows the scenarios)") from None
     return found
+
+
+def _check_word(backend: Backend, word: Word, options: Json) -> None:
+    """Raise ValueError for a request that the protocol forbids, so that no backend is blamed."""
+    schema = load("protocol-1")
+    for name in options.keys() - schema.document["$defs"]["options"]["properties"].keys():
+        raise ValueError(f"there is no option {name!r}")
+    if word.size > _SIZE_MAX:
+        raise ValueError(f"the size in {word} is too large")
+    request = backend.model.request(word, options, []) | {"id": 0, "store": 1}
+    request |= {"path": "store"} if request["do"] == "open" else {}
+    if problem := schema.problem(request, f"{request['do']}.request"):
+        raise ValueError(f"in {word}, {problem}")
 
 
 def _suits(kind: Kind, scenario: Scenario, is_asked_for: bool) -> bool:
@@ -220,6 +235,13 @@ class Swept:
     error: str = ""
     """If the adapter or the suite has failed, this says how."""
 
+    @property
+    def is_blocked(self) -> bool:
+        """Tell whether the scenario has failed by itself, so that no interruption was tried."""
+        has_middle = self.sweep.scenario is not None and bool(self.sweep.scenario.during)
+        is_judged = self.tally.passed + self.tally.failed > 0
+        return has_middle and self.tally.not_judged > 0 and not is_judged
+
     def add(self, trial: Trial, counts: bool = True) -> None:
         """Note the findings of a trial, and count it."""
         for new in trial.findings:
@@ -232,7 +254,15 @@ class Swept:
         elif trial.findings or trial.has_assumed:
             self.tally.not_judged += 1
         else:
-            self.tally.passed += counts
+            self.tally.passed += counts and _has_interrupted(trial)
+
+
+def _has_interrupted(trial: Trial) -> bool:
+    """Tell whether the strikes of a trial, and its crashes, have met anything to interrupt."""
+    run = trial.run
+    if trial.crash_states and not run.system_calls:
+        return False
+    return bool(run.hits) or all(it.at == _AFTER_THE_LAST for it in run.scenario.strikes)
 
 
 def _is_repetition(new: Finding, old: Finding) -> bool:

@@ -153,6 +153,7 @@ def _diagnosed(
     results = in_processes(
         lambda it: diagnose(backend, findings[it], options), places, options.jobs
     )
+    on_progress(0, len(found), "shrinking the findings")
     with closing(results):
         for count, (place, result) in enumerate(results, 1):
             found[place] = findings[place] if isinstance(result, SuiteError) else result

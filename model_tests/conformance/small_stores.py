@@ -116,6 +116,13 @@ class LacksAnArgument(Folder):
         """Python says that an argument is unexpected, which does not mean that a task is lost."""
 
 
+class RefusesDueTasks(Folder):
+    def add_task(self, task: Any, publish_at: float | None, task_id: str | None) -> str:
+        if publish_at is None:
+            raise TypeError("a task needs a time")
+        return super().add_task(task, publish_at, task_id)
+
+
 class Hangs(Folder):
     def remove_task(self, task_id: str) -> None:
         time.sleep(600)

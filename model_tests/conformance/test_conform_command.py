@@ -68,6 +68,8 @@ def test_without_strace_a_power_cut_is_not_tested(
         (["--mutant", "first-win"], 4, "did you mean first-wins?"),
         (["disk", "--scenario", "add-ded"], 4, "neither the name nor the text"),
         (["disk", "--scenario", "dance"], 4, "no word 'dance'"),
+        (["disk", "--scenario", "fsync=0 task:a"], 4, "no option 'fsync'"),
+        (["disk", "--scenario", "list,limit=-1"], 4, "expected at least 0"),
         (["disk", "--capability", "flies"], 4, "no capability named 'flies'"),
         (["disk", "--capability", "uses_path=maybe"], 4, "must be yes or no"),
         (["disk", "--known", __file__], 4, "line 1 of"),

@@ -95,6 +95,22 @@ def test_a_known_failure_does_not_make_the_guarantee_that_it_blocks_pass() -> No
     assert run(Target(stores.KeepsRemoved), options).exit_code == 2
 
 
+@pytest.mark.slow
+def test_one_blocked_scenario_is_enough_to_leave_a_guarantee_untested() -> None:
+    known = {Signature(Kind.CALLS, "remove_task", Effect.CAME_BACK): ""}
+    report = run(Target(stores.KeepsRemoved), Options(["error"], known=known))
+    assert report.exit_code == 2 and "from testing remove-task" in as_text(report)
+
+
+def test_a_strike_that_never_happens_does_not_pass() -> None:
+    assert run(Target(stores.Folder), Options(scenario="| task:b @500:fail |")).exit_code == 2
+
+
+def test_a_store_without_any_text_may_refuse_only_text() -> None:
+    report = run(Target(stores.RefusesDueTasks), Options(["calls"], "task:a,publish_at=null"))
+    assert signatures(report) == ["calls add_task raises"]
+
+
 @pytest.mark.parametrize("kind", ["kill", "error", "power-cut"])
 def test_a_declared_guarantee_without_a_run_is_not_tested(kind: str) -> None:
     report = run(Target(stores.SaysNothingOfFiles), Options([kind], "add-task"))

@@ -61,7 +61,9 @@ def _check(reply: Json, request: Json) -> None:
             when = "never" if is_definite else "always"
             raise ProtocolError(f"the error {code} is {when} definite")
     elif problem := schema.problem(reply["ok"], f"{verb}.result"):
-        raise MalformedResult(f"in the result of {verb}, {problem}")
+        raise MalformedResult(
+            f"in the result of {verb}, {problem.field or 'the value'} {problem.what}"
+        )
     elif "plans" in request:
         if list(map(len, request["plans"])) != list(map(len, reply["ok"])):
             raise ProtocolError(f"the result of {verb} does not have one reply for each call")

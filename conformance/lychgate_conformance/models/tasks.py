@@ -167,12 +167,12 @@ class Tasks:
     def may_refuse(self, call: Call) -> bool:
         """Any store must be able to refuse a value that is not JSON, or an id that is not its own.
 
-        Without `any_text`, it may also refuse the awkward values of the random scenarios.
+        Without `any_text`, it may also refuse the awkward texts of the random scenarios.
         """
-        values = call.word.values(VALUES).values()
-        is_awkward = bool(values) or any(it in TEXTS for it in call.word.key.split("+"))
+        names = {*call.word.key.split("+"), *(value for _, value in call.word.fields)}
+        is_awkward = any(it.removesuffix("-error") in (*TEXTS, "huge") for it in names)
         return call.code == "refused" and (
-            VALUES["opaque"] in values
+            "opaque" in names
             or call.request.get("task_id") == _NO_ID
             or (is_awkward and not self.capabilities.any_text)
         )

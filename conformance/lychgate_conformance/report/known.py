@@ -26,7 +26,7 @@ def read_known(path: Path) -> dict[Signature, str]:
         if not text.strip():
             continue
         try:
-            kind, operation, effect = text.split()
+            kind, operation, effect = text.strip().removeprefix("FAILED").split()
             known[Signature(Kind(kind), operation, Effect(effect))] = reason.strip()
         except ValueError:
             raise UsageError(

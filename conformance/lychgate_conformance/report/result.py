@@ -98,6 +98,8 @@ def guarantees(
             reason = f"the backend does not declare {missing[0]}"
         elif options.kinds and kind not in options.kinds or (options.scenario and not planned):
             reason = "the options leave it out"
+        elif not planned:
+            reason = "the backend's capabilities leave nothing to try"
         else:
             found.append(_judged(kind, capabilities, own, planned, failed))
             continue
@@ -119,6 +121,8 @@ def _judged(
         reason = "the run has ended early"
     elif not reason and not any(it.passed or it.failed for it in struck or tallies.values()):
         reason = _why_no_run(capabilities, any(it.not_judged for it in tallies.values()))
+    elif not reason and (blocked := [it.sweep.name for it in own if it.is_blocked]):
+        reason = f"a failure without the interruption has kept it from testing {', '.join(blocked)}"
     verdict = Verdict.FAILED if failed else Verdict.NOT_TESTED if reason else Verdict.PASSED
     return Guarantee(kind, verdict, tallies, reason)
 
