@@ -15,7 +15,7 @@ A verdict uses `portable`. The models of real file systems say where a bug can h
 follow the name of a model, as in `portable+512` or `xfs+lying`:
 
     512, 1    The device writes this many bytes atomically, instead of 4096.
-    lying     A sync makes nothing durable. Every store must then fail, which tests the oracle.
+    lying     A sync makes nothing durable. Every store must then fail, which tests the judge.
 """
 
 from __future__ import annotations

@@ -9,10 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from itertools import islice
-from posixpath import basename
 from typing import TypeVar
 
-from lychgate_conformance.powercut.state import CrashState
 from lychgate_tools.page.trace import Content, File, Piece, Step, Survivor
 
 Raw = TypeVar("Raw")
@@ -64,11 +62,6 @@ def files_of(
 def files_left(state: Mapping[str, Raw], read: _Reader[Raw]) -> tuple[File, ...]:
     """Return the files after a power cut, when the cache and the disk have the same contents."""
     return files_of(state, [(state, False)], read)
-
-
-def by_name(state: CrashState) -> dict[str, bytes]:
-    """Return the content of each file of a simulated store, by its name without the directory."""
-    return {basename(path): content for path, content in state.files().items()}
 
 
 def _content(name: str, raw: Raw | None, cached: Raw | None, read: _Reader[Raw]) -> Content:
