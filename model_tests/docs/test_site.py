@@ -43,8 +43,8 @@ def test_every_page_is_there_and_in_the_navigation(site: Path) -> None:
 
 def test_what_the_links_show_is_in_the_site(site: Path) -> None:
     """The site includes each source file to which a page links, with an anchor for each line."""
-    shown = (site / "source" / "spec/file-system/Lock.tla.html").read_text(encoding="utf-8")
-    assert '<span id="L1">-------' in shown and 'href="../../../site.css"' in shown
+    shown = (site / "source" / "spec/DeadLetter.tla.html").read_text(encoding="utf-8")
+    assert '<span id="L1">-------' in shown and 'href="../../site.css"' in shown
 
 
 def test_the_pages_say_nothing_that_html_takes_for_a_tag(site: Path) -> None:

@@ -32,7 +32,7 @@ OUTSIDE_ALLOWED = {
 }
 OPTIONAL = {
     # Only pytest loads these files.
-    "pytest": {"plugin.py", "runner/pytest_items.py"},
+    "pytest": {"plugin.py", "report/pytest_items.py"},
     "markdown_it": {"site/build.py"},  # Only `./dev site` loads this file.
     "psycopg": {"sql/postgres.py"},  # Only a PostgreSQL URL loads this file.
     "pymysql": {"sql/mariadb.py"},  # Only a MariaDB URL loads this file.

@@ -67,6 +67,14 @@ def test_progress_says_rate_and_time_left() -> None:
     assert Progress("TLC", 10).line(0, 0.0) == "TLC  0/10"
 
 
+def test_progress_has_a_bar_on_a_terminal() -> None:
+    class Terminal(io.StringIO):
+        def isatty(self) -> bool:
+            return True
+
+    assert Progress("TLC", 8, stream=Terminal()).line(2, 0.0) == "TLC  [###---------]  2/8"
+
+
 def test_progress_is_silent_at_first_and_plain_in_a_pipe() -> None:
     out = io.StringIO()
     with Progress("TLC", 10, stream=out) as progress:

@@ -200,10 +200,11 @@ def _block(headers: Sequence[str], row: Sequence[str], limit: int) -> str:
 class Progress:
     """Shows on stderr how far the work is, and the time left, once it has taken two seconds.
 
-    On a terminal, one line is rewritten in place. Elsewhere, a new line appears every 30 seconds.
+    On a terminal, one line with a bar is rewritten. Elsewhere, a line appears every 30 seconds.
     Several threads may call it. Use it in a `with` block, which clears the line at the end.
     """
 
+    _BAR_WIDTH = 12
     _QUIET_S = 2.0
     _TTY_EVERY_S = 0.2
     _PLAIN_EVERY_S = 30.0
@@ -246,6 +247,8 @@ class Progress:
         unit = f" {self.unit}" if self.unit else ""
         rate = done / elapsed if elapsed > 0 else 0.0
         share = share or (done / self.total if self.total else 0.0)
+        if self.total > 0 and self._tty:
+            parts.append(f"[{'#' * int(share * self._BAR_WIDTH):-<{self._BAR_WIDTH}}]")
         if self.total > 0:
             parts.append(f"{done:,.0f}/{self.total:,.0f}{unit}")
         else:
