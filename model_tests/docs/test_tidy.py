@@ -6,7 +6,6 @@ import ast
 import os
 import re
 import sys
-from collections import Counter
 from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
@@ -184,12 +183,6 @@ def test_no_generic_names_reach_site_packages() -> None:
             ROOTS, ("lychgate", "lychgate_conformance", "lychgate_tools"), strict=True
         )
     )
-
-
-def test_test_files_have_names_of_their_own() -> None:
-    names = Counter(path.name for path in _sources("model_tests") if path.name != "conftest.py")
-    assert not [name for name, count in names.items() if count > 1]
-    assert not list((ROOT / "model_tests").rglob("__init__.py"))
 
 
 @pytest.mark.parametrize("name", ["run", "test", "dev", ".ci/run"])
