@@ -118,6 +118,7 @@ class QueueMachine(RuleBasedStateMachine):
     def begin(self, settings: Settings, workers: int, works: list[Work], traps: list[Trap]) -> None:
         # `teardown` skips its checks after a failure, but only if this example has raised it.
         self._earlier_error = sys.exception()
+        gc.collect(1)  # This frees the last example, as the fixture `quiet` explains.
         self.world, self.is_async = World(self.storage, settings), settings.is_async
         for _ in range(workers):
             node = self._new_node(self.is_async)
@@ -344,13 +345,16 @@ def quiet() -> Iterator[None]:
     """Turn off logging, because formatting tracebacks would take most of the time.
 
     Also ignore the warning about a coroutine that was never awaited, because a killed process may
-    leave one.
+    leave one. Python cannot even issue that warning while it constructs a named tuple, so the
+    garbage collector runs only between two examples.
     """
     logging.disable()
+    gc.disable()
     with warnings.catch_warnings():
         warnings.filterwarnings("ignore", "coroutine .* was never awaited")
         yield
         gc.collect()
+    gc.enable()
     logging.disable(logging.NOTSET)
 
 
