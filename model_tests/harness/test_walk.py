@@ -68,6 +68,7 @@ def test_a_damaged_cache_costs_another_run_of_tlc(
     monkeypatch.setattr(toolchain, "cache_dir", lambda: tmp_path)
     monkeypatch.setattr(graphs, "_from_tlc", run_tlc)
     modules = {"Top": "EXTENDS Naturals,\n  Low", "Low": "B == INSTANCE Deep", "Deep": "1"}
+    modules["Words"] = ""
     monkeypatch.setattr(graphs, "own_spec", lambda: SimpleNamespace(modules=lambda: modules))
     for _ in range(2):
         found = graphs.load("Top", "cfg")
