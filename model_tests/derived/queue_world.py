@@ -147,7 +147,7 @@ class World:
         self.trouble_ends_at = -math.inf
         self._silence_ends_at = self._outage_ends_at = 0.0
         self.highest_clock_error = 0.0
-        self._jumps_ahead = 0.0
+        self.jumps_ahead = 0.0
         self._recorded_time = 0.0
 
     def let_pass(self, seconds: float, until: Callable[[], bool] = never) -> None:
@@ -198,7 +198,7 @@ class World:
 
         A task may become due by this time, because the queue treats jumps in the same way.
         """
-        return self.scheduler.now + self._jumps_ahead
+        return self.scheduler.now + self.jumps_ahead
 
     def record(self, event: events.Event) -> None:
         if not self.scheduler.has_ended:
@@ -341,7 +341,7 @@ class World:
         self.disturb(0)
         self.scheduler.clock_error += seconds
         self.highest_clock_error = max(self.highest_clock_error, self.scheduler.clock_error)
-        self._jumps_ahead += max(0.0, seconds)
+        self.jumps_ahead += max(0.0, seconds)
 
     def kill(self, node: Node) -> None:
         while (shift := node.shift) is not None:
