@@ -61,14 +61,18 @@ def test_a_web_server_and_a_worker(shop: Shop, module: str, needs: str) -> None:
 
 @pytest.mark.timed
 def test_a_periodic_job_does_not_multiply(shop: Shop) -> None:
-    """Three processes schedule the same job, and it runs only once in each period (U13)."""
+    """Three processes schedule the same job, and it runs once in each period (U13).
+
+    A process that starts just as a period ends may enqueue that period's job after another has
+    claimed it. So each of the two later processes may add one run, which must not multiply.
+    """
     shop.write(("PERIOD_S = 3600", "PERIOD_S = 2"))
     began = time.time()
     for _ in range(3):
         shop.start("periodic.py")
-    shop.wait_for("report\n", 3)
+    shop.wait_for("report\n", 7)
     assert shop.stop() == [0, 0, 0], shop.said()
-    assert 3 <= shop.said().count("report\n") <= (time.time() - began) / 2 + 1
+    assert 7 <= shop.said().count("report\n") <= (time.time() - began) / 2 + 1 + 2
 
 
 def test_the_unit_of_systemd(shop: Shop) -> None:
