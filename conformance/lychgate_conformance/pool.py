@@ -16,6 +16,7 @@ from multiprocessing.connection import Connection, wait
 from multiprocessing.process import BaseProcess
 from typing import TypeVar
 
+from lychgate_conformance.adapter.launch import STOP_SIGNALS, stop_signals_blocked
 from lychgate_conformance.errors import AdapterError, SuiteError
 
 _T = TypeVar("_T")
@@ -37,8 +38,9 @@ def in_processes(
             ours, theirs = context.Pipe()
             arguments = work, items, theirs, [ours, *processes]
             process: BaseProcess = context.Process(target=_serve, args=arguments)
-            process.start()
-            processes[ours] = process
+            with stop_signals_blocked():
+                process.start()
+                processes[ours] = process
             theirs.close()
             busy[ours] = waiting.pop()
             ours.send(busy[ours])
@@ -69,7 +71,9 @@ def _serve(
 ) -> None:
     """Do the item of each number that arrives, until the suite closes the connection or dies."""
     os.setpgid(0, 0)  # Ctrl-C reaches only the suite, which then ends this process.
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    for number in STOP_SIGNALS:
+        signal.signal(number, lambda *_: sys.exit(1))
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
     for connection in others:
         connection.close()
     while True:

@@ -192,8 +192,7 @@ class Checks:
             assert isinstance(outcome, DeadLetter), "a task waits that no release can load"
         elif isinstance(outcome, DeadLetter) and isinstance(outcome.error, Unloadable):
             # The record has the time of a wall clock, so a jump ahead shortens the wait.
-            now = self._scheduler.now + self._world.jumps_ahead
-            waited = now - self._first_claimed_at[claim.task_id]
+            waited = self._world.time() - self._first_claimed_at[claim.task_id]
             is_early = waited < self._world.limits.unloadable_timeout - ROUNDING_S
             assert not is_early, "a task dies before a new release can come"
         elif isinstance(outcome, Retry) and delay is not None:
@@ -225,7 +224,7 @@ class Checks:
         else:
             self.waiting.pop(claim.task_id, None)
             self.last_work_at = self._scheduler.now
-            self._first_claimed_at.setdefault(claim.task_id, self._scheduler.now)
+            self._first_claimed_at.setdefault(claim.task_id, self._world.time())
 
     def finishing(self, claim: Claim, outcome: Outcome) -> Waiting | None:
         """Return the entry of a task that will wait again. Another worker may claim it at once."""

@@ -561,9 +561,9 @@ class Node:
     async def fill(self) -> None:
         """Check that the queue stops a lone producer at the high-water mark."""
         world, first = self.world, len(self.world.history)
-        high_water = world.limits.high_water or 0
+        high_water, has_worker = world.limits.high_water or 0, bool(world.shifts)
         accepted = [await self.enqueue([Work()], How()) for _ in range(high_water + 1)]
-        has_worker = any(isinstance(it, events.Started) for it in world.history[first:])
+        has_worker |= any(isinstance(it, events.Started) for it in world.history[first:])
         if world.checks.is_undisturbed() and not has_worker and self.calls_under_way == 1:
             assert not all(accepted), "a producer passes the high-water mark"
 

@@ -252,6 +252,8 @@ class QueueMachine(RuleBasedStateMachine):
         began = since = max(scheduler.now, world.trouble_ends_at)
         began += 0 if world.storage.is_shared else 3.0  # A process may have a second copy.
         while scheduler.now < began or world.checks.stored or world.has_callers():
+            if world.has_callers():  # Its process may keep tasks until the call has returned.
+                since = max(since, scheduler.now)
             busy_until = max(world.checks.last_work_at, world.checks.last_retry_due_at)
             if scheduler.now > max(since, busy_until) + QUIET_S:
                 break

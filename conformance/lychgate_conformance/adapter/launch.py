@@ -17,7 +17,8 @@ import sys
 import tempfile
 import threading
 import traceback
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from typing import NoReturn
 
 from lychgate_conformance import gate
@@ -29,11 +30,26 @@ from lychgate_conformance.procfs import libc
 Program = str | Factory | tuple[str, ...]
 """A backend is the name of a Python factory, the factory itself, or the command of an adapter."""
 
+STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
+
 _DESCRIPTORS_MAX = 1024
 """Most systems have this limit, so a backend that leaks descriptors fails as it would there."""
 _FILE_BYTES_MAX = 2 << 30
 _BOOT_ID = b"/proc/sys/kernel/random/boot_id"
 _NEW_MOUNTS, _BIND, _ALL_PRIVATE = 0x20000, 0x1000, 0x44000
+
+
+@contextmanager
+def stop_signals_blocked() -> Iterator[None]:
+    """Delay SIGINT and SIGTERM during a fork. The child unblocks them once it has its own handlers.
+
+    Python runs hooks around a fork, and ignores an exception that a signal handler raises in them.
+    """
+    try:
+        signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
+        yield
+    finally:
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
 
 
 def become(
@@ -65,8 +81,9 @@ def _leave_the_suite(streams: tuple[int, int, int], channel: socket.socket | Non
     os.setsid()  # The suite decides what Ctrl-C does to this process, and kills its whole group.
     gc.freeze()  # No object of the suite may be collected here, and close a descriptor.
     atexit._clear()
-    for number in (signal.SIGINT, signal.SIGTERM):
+    for number in STOP_SIGNALS:
         signal.signal(number, signal.SIG_DFL)
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
     for standard, fd in enumerate(streams):
         os.dup2(fd, standard)
     if channel is not None:

@@ -17,7 +17,7 @@ from collections.abc import Callable, Mapping
 from contextlib import ExitStack, suppress
 
 from lychgate_conformance import gate, procfs
-from lychgate_conformance.adapter.launch import Program, become
+from lychgate_conformance.adapter.launch import Program, become, stop_signals_blocked
 from lychgate_conformance.adapter.replies import PROTOCOL, ProtocolError, checked_reply
 from lychgate_conformance.errors import AdapterError
 from lychgate_conformance.judge import Effect
@@ -64,10 +64,11 @@ class Worker:
         self.output_name = f"pipe:[{os.fstat(self._output).st_ino}]"
         """Linux gives this name to both ends of the worker's standard output."""
         ours, theirs = socket.socketpair()
-        self.pid = os.fork()
-        if self.pid == 0:
-            streams = requests, replies, self._errors.fileno()
-            become(program, streams, theirs if gated else None, boot)
+        with stop_signals_blocked():
+            self.pid = os.fork()
+            if self.pid == 0:
+                streams = requests, replies, self._errors.fileno()
+                become(program, streams, theirs if gated else None, boot)
         os.close(requests)
         os.close(replies)
         theirs.close()
