@@ -29,6 +29,7 @@ if TYPE_CHECKING:
 # These documented times are not imported, so that a test fails if the engine's constants change.
 LEAVE_S = 5.0
 CLEAN_UP_S = 1.0
+DRIFT_S = 1.0  # A process that keeps its own timetable ignores a smaller jump of the clock.
 
 
 @dataclass
@@ -122,7 +123,8 @@ class Checks:
         if not storage.is_shared and task.owner is shift:
             return task.due_at
         if storage.is_shared or storage.is_for_one_process:
-            return max(task.due_at, now + (task.publish_at - self._scheduler.wall()))
+            drift = 0.0 if storage.is_shared else min(DRIFT_S, self._world.jumps_ahead)
+            return max(task.due_at, now + (task.publish_at - self._scheduler.wall()) + drift)
         return math.inf  # On disk, another process may still have the task.
 
     def _at_work(self, shift: Shift) -> int:
@@ -148,13 +150,15 @@ class Checks:
             is_idle = min(due, default=math.inf) >= shift.began_at
             assert is_idle or had_trouble, "until_idle has left a task that was due"
 
-    def check_queue_full(self, began_at: float) -> None:
+    def check_queue_full(self, began_at: float, is_only_caller: bool) -> None:
+        """Check a QueueFull. Other callers may have taken room for tasks that are not stored yet."""
         limits = self._world.limits
         assert current() is None, "a task has waited for room"
         waited = self._scheduler.now - began_at
         assert waited >= limits.enqueue_timeout - ROUNDING_S, "QueueFull comes too early"
         is_full = self._most_stored > limits.low
-        assert is_full or not self.is_undisturbed(), "a queue that has room raises QueueFull"
+        is_exact = is_only_caller and self.is_undisturbed()
+        assert is_full or not is_exact, "a queue that has room raises QueueFull"
 
     def check_backlog(self, count: Callable[[], int]) -> int:
         world, stored, known = self._world, set(self.stored), len(self._world.labels)
@@ -264,6 +268,11 @@ class Checks:
         self._stalled[node] += 1
         yield
         self._stalled[node] -= 1
+
+    def lost_worker(self) -> None:
+        """Forget the tasks that are due, because a worker may have claimed one as it was killed."""
+        due_by = self._world.highest_wall() + ROUNDING_S
+        self.waiting = {id_: task for id_, task in self.waiting.items() if task.publish_at > due_by}
 
     def lost_power(self) -> None:
         self.waiting.clear()

@@ -142,10 +142,13 @@ class World:
         self.tasks: dict[str, int] = {}  # This maps each label to the number of runs so far.
         self.works: dict[str, Work] = {}
         self.numbers = count(1)
-        self.steady_at = 0.0  # From this time on, the guarantees about time apply again.
-        # Unlike `steady_at`, this also covers a stalled call that blocks no other thread.
+        # No deadline is checked before this time. A fault that holds up a worker moves it, and so
+        # does a kill that leaves claims behind.
+        self.steady_at = 0.0
+        # A call may fail or be slow before this time. Every fault but a kill or a stop moves it.
         self.trouble_ends_at = -math.inf
-        self._silence_ends_at = self._outage_ends_at = 0.0
+        self._silence_ends_at = 0.0  # A living worker may lose its leases before this time.
+        self._outage_ends_at = 0.0  # Every call of the store fails before this time.
         self.highest_clock_error = 0.0
         self.jumps_ahead = 0.0
         self._recorded_time = 0.0
@@ -238,7 +241,9 @@ class World:
         return EPOCH + self.scheduler.now + self.highest_clock_error
 
     def may_have_copies(self) -> bool:
-        return events.MayRepeat() in self.history
+        """Return True after a power cut, or if two processes may have stored one successor."""
+        was_retried = any(isinstance(it, events.Retrying) for it in self.history)
+        return events.MayRepeat() in self.history or (was_retried and not self.storage.is_shared)
 
     def work_of(self, task_id: str) -> Work:
         return self.works[self.labels[task_id]]
@@ -312,8 +317,8 @@ class World:
                 self.cut_power()
             case "freeze":
                 self.disturb(seconds)
-                if node.shift is not None:
-                    self.checks.timing[node.shift].frozen_s += seconds
+                for shift in node.shifts.values():
+                    self.checks.timing[shift].frozen_s += seconds
                 node.process.freeze(seconds)
             case "outage":
                 self.disturb(seconds)
@@ -347,6 +352,8 @@ class World:
         while (shift := node.shift) is not None:
             self.record(events.Killed(shift.name))
             self.shifts.remove(shift)
+            if self.storage.has_leases:
+                self.checks.lost_worker()
         for retry in [retry for retry in self.retries if retry.node is node]:
             self.end_retry(retry, None)
         self.nodes.remove(node)
@@ -498,7 +505,8 @@ class Node:
             ids = await self._call_enqueue(calls, how)
         except (QueueFull, ConfigError, Refused) as error:
             if isinstance(error, QueueFull):
-                world.checks.check_queue_full(began)
+                is_only_caller = self.calls_under_way == 1 + (self.shift is not None)
+                world.checks.check_queue_full(began, is_only_caller)
             elif isinstance(error, Refused):
                 assert works[0].value in REFUSED, error
             else:
@@ -630,7 +638,10 @@ class Node:
         except StoreUnavailable as raised:
             error, self.has_stopped = raised, True
         except asyncio.CancelledError:
-            mine[0].was_asked_to_stop = self.has_stopped = True
+            # An idle worker may have ended just before, and then this is a stop after the run.
+            self._note_stop()
+            self.stop_has_returned = True
+            self.has_stopped |= not until_idle
             await self._outlast(mine[0])
         assert not had_stopped, "a queue that had stopped has run again"
         # One call of `run` may follow `stop`, and it must return at once.

@@ -8,6 +8,7 @@ Hypothesis chooses the calls, the thread schedule and the faults. These files do
     queue_world.py     simulates the processes, and records the history that OneTask.tla judges.
     queue_watch.py     reports the steps of each thread of a worker to OneThread.tla.
     queue_checks.py    has ordinary checks of deadlines and counters, which TLA+ does not state.
+                       The simulated processes also assert what their own calls return.
 
 A rule only begins a call. It may also set *traps*, which inject a fault at a later step. Its last
 argument says how long the threads then run, so calls can overlap in any way. At the end the faults
@@ -257,7 +258,8 @@ class QueueMachine(RuleBasedStateMachine):
             busy_until = max(world.checks.last_work_at, world.checks.last_retry_due_at)
             if scheduler.now > max(since, busy_until) + QUIET_S:
                 break
-            assert scheduler.now < began + 600, "the work never ends"
+            enough = 600 + 2 * SECONDS_MAX * len(world.tasks)
+            assert scheduler.now < began + enough, "the work never ends"
             for node in () if world.storage.is_shared else world.nodes:
                 if node.shift is None and not node.is_closing and not node.calls_under_way:
                     node.spawn(node.close)  # A process keeps its tasks until it ends.
@@ -289,7 +291,7 @@ class QueueMachine(RuleBasedStateMachine):
         for dead in world.storage.dead_tasks():
             world.checks.check_dead(dead)
         world.record(events.Seen(world.dead_labels(), stored))
-        rules = events.Rules(world.storage.is_shared, max(2, world.limits.crashes_max))
+        rules = events.Rules(world.storage.is_shared, world.limits.crashes_max)
         judge(world.history, rules)
         assert not stored, f"{stored} are stuck in the store"
 

@@ -198,6 +198,7 @@ class Queue:
 
     async def close(self) -> None:
         """Stop, wait until `run` has returned, and close the backend. It may be called again."""
+        self.stop()  # A cancellation may come before the thread of the next line has begun.
         await self._threads.call(self._processes.mine().close)
 
     async def __aenter__(self) -> Self:
