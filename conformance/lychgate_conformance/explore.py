@@ -103,6 +103,8 @@ _PLANS: dict[Kind, dict[Callable[[Backend, Numbered], Iterator[Strikes]], int]] 
     Kind.POWER_CUT: {_before_power_cuts: 16},
 }
 """Each kind has these lists of strikes. From a longer list, a sweep takes a sample of this size."""
+_SYSTEM_CALLS_MAX = 250_000
+"""Each strike plays its scenario again, so a sample is cut to cost at most this many calls."""
 
 
 # --- what to play ---------------------------------------------------------------------------------
@@ -338,7 +340,8 @@ def _with_strikes(
     chance = Random(f"{options.seed} {swept.sweep.name}")
     for plan, most in _PLANS.get(swept.sweep.kind, {}).items():
         every = list(plan(backend, calls))
-        chosen = sorted(chance.sample(range(len(every)), min(len(every), most * options.samples)))
+        size = options.samples * min(most, 1 + _SYSTEM_CALLS_MAX // len(plain.run.system_calls))
+        chosen = sorted(chance.sample(range(len(every)), min(len(every), size)))
         swept.tally.left_out += len(every)
         for place in chosen:
             # Each further hang would cost the whole time limit, and most would be the same bug.
