@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import random
 import signal
 from pathlib import Path
@@ -16,8 +17,13 @@ pytest.register_assert_rewrite(*AREAS)
 
 # By default, Hypothesis fails a test if an example takes more than 200 ms, or is slow to generate.
 # That says how busy the machine is, and nothing about the code.
+# Continuous integration runs the same examples each time (decision 63).
 settings.register_profile(
-    "untimed", settings.default, deadline=None, suppress_health_check=[HealthCheck.too_slow]
+    "untimed",
+    settings.default,
+    deadline=None,
+    suppress_health_check=[HealthCheck.too_slow],
+    derandomize="LYCHGATE_CI" in os.environ,
 )
 settings.load_profile("untimed")
 

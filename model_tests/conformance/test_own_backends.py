@@ -17,12 +17,10 @@ OF_A_QUEUE = [it for it in Kind if it not in (Kind.THREADS, Kind.FORK)]
 
 @pytest.mark.slow
 @needs_strace
-@pytest.mark.parametrize(
-    ("backend", "kind"), [*(("disk", it) for it in Kind), *(("delivery", it) for it in OF_A_QUEUE)]
-)
-def test_the_engine_passes(backend: str, kind: Kind) -> None:
-    """See requirements D1 to D34, W1 to W14, L1 to L12 and F2."""
-    report = run(Target(backend), Options([kind]))
+@pytest.mark.parametrize("kind", OF_A_QUEUE)
+def test_the_delivery_queue_passes(kind: Kind) -> None:
+    """See requirements L1 to L12. `./run` runs the whole suite on the disk backend."""
+    report = run(Target("delivery"), Options([kind]))
     assert report.exit_code == 0, as_text(report)
 
 

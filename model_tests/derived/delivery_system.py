@@ -2,14 +2,15 @@
 
 The specification divides each record into two *cells*, so that a torn write can leave one of them.
 Here, the second cell is the last eight bytes of the record. Records have these names:
-* `i1pending` stores item 1 with its payload, in the state "pending".
-* `e1claimed` is an event that changes an item. This one claims item 1.
-* `m102` is the manifest of generation 1. It counts 0 cells, and the highest item number is 2.
-* `F` is the format marker.
+* `item1pending` stores item 1 with its payload, in the state "pending".
+* `event1claimed` is an event that changes an item. This one claims item 1.
+* `manifest102` names generation 1. It counts 0 cells, and the highest item number is 2.
+* `marker` is the format marker.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Mapping
 
 from harness.host import STORE, Host
@@ -116,8 +117,9 @@ class System:
 
 
 def file_name(name: str) -> str:
-    """Return the real file name for a name in the specification, such as g1s2 or manifest.tmp."""
-    return segment_name(int(name[1]), int(name[3])) if name[0] == "g" else f"queue.{name}"
+    """Return the real file name for a name in the specification, such as gen1seg2."""
+    numbers = re.fullmatch(r"gen(\d)seg(\d)", name)
+    return segment_name(int(numbers[1]), int(numbers[2])) if numbers else f"queue.{name}"
 
 
 def _halves(name: str, data: bytes) -> list[tuple[str, bytes]]:
@@ -126,15 +128,15 @@ def _halves(name: str, data: bytes) -> list[tuple[str, bytes]]:
 
 def _record_name(record: fmt.Record) -> str:
     if record.kind is not fmt.Kind.ITEM:
-        return f"e{record.sequence}{_EVENTS.get(record.kind) or REASONS[record.body.decode()]}"
+        return f"event{record.sequence}{_EVENTS.get(record.kind) or REASONS[record.body.decode()]}"
     item = fmt.parse_item(record.body)
     assert item and item.payload == b"%d" % record.sequence, f"the queue writes {item}"
-    return f"i{record.sequence}{_STATES.get(item.state) or REASONS[item.reason.decode()]}"
+    return f"item{record.sequence}{_STATES.get(item.state) or REASONS[item.reason.decode()]}"
 
 
 def _meta_name(data: bytes, files: Mapping[str, bytes]) -> str:
     if data == fmt.FORMAT_MARKER:
-        return "F"
+        return "marker"
     manifest = fmt.parse_manifest(data)
     assert isinstance(manifest, fmt.Manifest), f"the queue writes {manifest}"
     cells = 0
@@ -143,4 +145,4 @@ def _meta_name(data: bytes, files: Mapping[str, bytes]) -> str:
         log = log[: manifest.offset] if number == manifest.segment else log
         records = fmt.records(log, manifest.generation, number)
         cells += sum(2 if isinstance(record, fmt.Record) else 1 for record in records)
-    return f"m{manifest.generation}{cells}{manifest.high}"
+    return f"manifest{manifest.generation}{cells}{manifest.high}"

@@ -151,7 +151,7 @@ class Checks:
             assert is_idle or had_trouble, "until_idle has left a task that was due"
 
     def check_queue_full(self, began_at: float, is_only_caller: bool) -> None:
-        """Check a QueueFull. Other callers may have taken room for tasks that are not stored yet."""
+        """Check a QueueFull. Other callers may have taken room for tasks that they store later."""
         limits = self._world.limits
         assert current() is None, "a task has waited for room"
         waited = self._scheduler.now - began_at

@@ -201,6 +201,7 @@ class DeadLetter(Twin):
                 self.system.check_reader(disk, list(self.state["wal"]))
 
     # THE GUARANTEES. They look at the code, and take from the graph only what was asked of it.
+    # They follow from the invariants above and from TLC's result, and are here for the reader.
 
     @invariant()
     def one_at_a_time(self) -> None:
@@ -228,8 +229,9 @@ def test_every_edge_of_one_worker() -> None:
     walk_every_edge(DeadLetter, "DeadLetterAlone")
 
 
-def test_random_behaviours_of_two_threads() -> None:
-    run_examples(DeadLetter, "DeadLetterThreads", examples=100)
+@pytest.mark.parametrize("model", ["DeadLetterThreads", "DeadLetter"])
+def test_random_behaviours_of_two_callers(model: str) -> None:
+    run_examples(DeadLetter, model, examples=60)
 
 
 @pytest.mark.slow

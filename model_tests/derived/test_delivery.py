@@ -114,8 +114,9 @@ class Delivery(Twin):
     @action
     def unlink_segment(self, out: str) -> None:
         self._begin(lambda: self.queue.compact())
-        active = f"g{self.before['me']['gen']}"
-        old = [name for name in _inodes(self.before) if name[0] == "g" and name[:2] != active]
+        active = f"gen{self.before['me']['gen']}"
+        segments = [name for name in _inodes(self.before) if name.startswith("gen")]
+        old = [name for name in segments if not name.startswith(active)]
         self._step("unlink", file_name(min(old)), out)
 
     @action

@@ -337,7 +337,7 @@ def search(storage: str, examples: int, *, shrinks: bool = True, repeatable: boo
             deadline=None,
             database=None,
             phases=[Phase.generate, Phase.shrink] if shrinks else [Phase.generate],
-            derandomize=repeatable,
+            derandomize=repeatable or settings().derandomize,
             report_multiple_bugs=False,
             suppress_health_check=list(HealthCheck),
         ),

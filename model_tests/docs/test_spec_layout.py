@@ -103,12 +103,13 @@ def test_a_model_that_holds_checks_what_the_others_of_its_module_check() -> None
 
     A model may leave out a property that its comment names, and those that need fairness.
     """
+    source = Source(SPEC.modules())
     configs = {model: cfg.parse(model.config) for model in MODELS if model.holds}
     missing = {
         (model.name, name)
         for model, own in configs.items()
         for other, theirs in configs.items()
-        if other.module == model.module
+        if other.module in source.extended(model.module)
         if "Fair" in own.behaviour or "Fair" not in theirs.behaviour
         for name in theirs.checked
         if name not in own.checked and name not in model.about

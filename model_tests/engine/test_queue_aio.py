@@ -12,6 +12,7 @@ from contextlib import nullcontext
 from functools import partial
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
@@ -186,6 +187,17 @@ def test_a_stop_may_overtake_the_start_of_run() -> None:
         run = asyncio.create_task(queue.run())
         queue.stop()
         await run
+
+    asyncio.run(main())
+
+
+def test_a_close_that_is_cancelled_at_once_still_stops_the_queue() -> None:
+    async def main() -> None:
+        queue = aio.Queue(Memory(), registry=Registry())
+        run = asyncio.create_task(queue.run())
+        with patch.object(queue._threads, "call", side_effect=asyncio.CancelledError):
+            await asyncio.wait([asyncio.create_task(queue.close())])
+        await asyncio.wait_for(run, PATIENCE_S)
 
     asyncio.run(main())
 

@@ -37,7 +37,6 @@ WITHOUT_MACHINE = {
 }
 
 NOT_WALKED = {
-    "DeadLetterProgress": "it has the same graph as DeadLetterThreads",
     "SqlWithin": "SQLite has only one writer, so model_tests/sql walks it on the database servers",
 }
 """These models of modules with a machine are left out."""

@@ -132,7 +132,7 @@ def run_examples(
             database=None,
             print_blob=True,
             phases=[Phase.generate, Phase.shrink] if shrinks else [Phase.generate],
-            derandomize=repeatable,
+            derandomize=repeatable or settings().derandomize,
             report_multiple_bugs=False,
             suppress_health_check=[HealthCheck.too_slow, HealthCheck.filter_too_much],
         ),

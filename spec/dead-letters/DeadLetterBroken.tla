@@ -61,8 +61,6 @@ MoveLosesOrphans(ts, place) ==
 LockedFileIsReplaced(p) == \A q \in flock : At(q, "FsyncDir")
 
 \* If the threads of a worker share one descriptor, flock admits them all.  The original design
-\* adds a flag in memory, which is set while a thread of this worker is inside.
+\* keeps them apart with a flag in memory, and ours with one descriptor for each call.
 SharedDescriptor(p) == \A q \in flock : WorkerOf(q) = WorkerOf(p)
-LocalFlagIsSet(w)   == \E q \in flock : WorkerOf(q) = w
-SharedDescriptorAndLocalFlag(p) == SharedDescriptor(p) /\ ~LocalFlagIsSet(WorkerOf(p))
 =============================================================================================

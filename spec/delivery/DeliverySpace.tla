@@ -113,7 +113,8 @@ Next == \/ \E p \in Payloads : Enqueue(p)
 Spec == Init /\ [][Next]_vars
 
 -----------------------------------------------------------------------------
-TypeOK == Len(items) <= ItemsMax /\ log[1] \in 0..SegMax /\ log[2] \in 0..SegBytes
+TypeOK == /\ Len(items) <= ItemsMax /\ bytes \in Nat
+          /\ log[1] \in 0..SegMax /\ log[2] \in 0..SegBytes
 
 \* SELF-CHECK.  A log of one segment has no gaps, and a longer log fits into its segments.
 Counted == IF log[1] <= 1 THEN bytes = log[2] ELSE bytes \in log[2]..(log[1] * SegBytes)

@@ -7,9 +7,7 @@
 EXTENDS MCDeadTasks
 
 \* Each of these programs lacks one step.
-PublishWithoutFsyncDir  == <<"FsyncCopy", "SetFlag", "Rename", "CloseCopy">>
-AppendWithoutSetFlag == <<"OpenLive", "StatLive", "ReadTail", "Repair", "Write", "Fsync",
-                          "CloseLive">>
+PublishWithoutFsyncDir == <<"FsyncCopy", "SetFlag", "Rename", "CloseCopy">>
 MeasuringWithoutReadTail == <<"OpenLive", "StatLive">>
 
 \* Nobody looks at the dirty flag, so nobody heals the store (D19, D29, D32).

@@ -77,7 +77,7 @@ Seqs == 1..SeqMax
 GenMax == OpenMax + CompactMax
 
 Places == (0..GenMax) \X (1..SegMax)
-SegNames == [g \in 0..GenMax |-> [n \in 1..SegMax |-> Id(<<"g", g, "s", n>>)]]
+SegNames == [g \in 0..GenMax |-> [n \in 1..SegMax |-> Id(<<"gen", g, "seg", n>>)]]
 SegName(g, n) == SegNames[g][n]
 ManifestFile == Id(<<"manifest">>)
 FormatFile == Id(<<"format">>)
@@ -92,20 +92,23 @@ AllFds == {"seg", "new", "meta"}
 LiveStates == {"pending", "claimed", "malformed", "refused"}
 States == LiveStates \cup {"absent"}
 
-ItemRec(s, t) == Id(<<"i", s, t>>)     \* written by an enqueue, and for each item of a snapshot
-EventRec(s, t) == Id(<<"e", s, t>>)    \* written by a claim, a retry, an ack or a quarantine
-ManRec(g, b, h) == Id(<<"m", g, b, h>>)   \* the generation, its cells, and the highest number
-Marker == Id(<<"F">>)
+\* An enqueue writes an item record, and so does a snapshot for each of its items.  A claim, a
+\* retry, an ack and a quarantine write an event record.  The manifest names a generation, the
+\* number of its cells, and the highest sequence number.
+ItemRec(s, t) == Id(<<"item", s, t>>)
+EventRec(s, t) == Id(<<"event", s, t>>)
+ManRec(gen, cells, high) == Id(<<"manifest", gen, cells, high>>)
+Marker == Id(<<"marker">>)
 
 LogRecords == UNION {{ItemRec(s, t), EventRec(s, t)} : s \in Seqs, t \in States}
-Numbers == (0..GenMax) \X (0..(2 * Room * SegMax)) \X (0..SeqMax)
-ManRecords == {ManRec(m[1], m[2], m[3]) : m \in Numbers}
+Numbers == [gen : 0..GenMax, cells : 0..(2 * Room * SegMax), high : 0..SeqMax]
+ManRecords == {ManRec(m.gen, m.cells, m.high) : m \in Numbers}
 AllRecords == LogRecords \cup ManRecords \cup {Marker}
 
 Meaning == [r \in LogRecords |-> CHOOSE m \in Seqs \X States :
                                    r \in {ItemRec(m[1], m[2]), EventRec(m[1], m[2])}]
 IsItem == [r \in LogRecords |-> r = ItemRec(Meaning[r][1], Meaning[r][2])]
-Manifest == [r \in ManRecords |-> CHOOSE m \in Numbers : ManRec(m[1], m[2], m[3]) = r]
+Manifest == [r \in ManRecords |-> CHOOSE m \in Numbers : ManRec(m.gen, m.cells, m.high) = r]
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
@@ -148,20 +151,20 @@ Content(f, n) == f.ino[f.dir[n]].mem
 Present(f) == {p \in Places : f.dir[SegName(p[1], p[2])] # 0}
 
 LogView(f, m) ==
-  LET present == {n \in 1..SegMax : f.dir[SegName(m[1], n)] # 0}
+  LET present == {n \in 1..SegMax : f.dir[SegName(m.gen, n)] # 0}
       k == Cardinality(present)
-      cs == [n \in present |-> Content(f, SegName(m[1], n))]
+      cs == [n \in present |-> Content(f, SegName(m.gen, n))]
       rs == Joined(cs, k)
   IN  IF \/ present # 1..k
          \/ \E n \in 1..(k - 1) : EndsTorn(cs[n]) \/ cs[n] = << >>
          \/ k > 0 /\ ValidBehind(cs[k])
-         \/ 2 * Len(rs) + (IF k > 0 /\ EndsTorn(cs[k]) THEN 1 ELSE 0) < m[2]
+         \/ 2 * Len(rs) + (IF k > 0 /\ EndsTorn(cs[k]) THEN 1 ELSE 0) < m.cells
          \/ \E j \in 1..Len(rs) : rs[j] \notin LogRecords
          \/ ~Sound(rs)
       THEN Nothing("corrupt")
-      ELSE [kind |-> "ok", gen |-> m[1], segs |-> k, last |-> IF k = 0 THEN 0 ELSE Good(cs[k]),
+      ELSE [kind |-> "ok", gen |-> m.gen, segs |-> k, last |-> IF k = 0 THEN 0 ELSE Good(cs[k]),
             st |-> [s \in Seqs |-> StateOf(rs, s)],
-            high |-> Max(m[3], Top({Meaning[rs[j]][1] : j \in 1..Len(rs)})),
+            high |-> Max(m.high, Top({Meaning[rs[j]][1] : j \in 1..Len(rs)})),
             cut |-> k > 0 /\ EndsTorn(cs[k])]
 
 \* This set has the record of the manifest, or is empty if the file is missing or invalid.
@@ -413,7 +416,7 @@ CopyItems(out) ==
 \* IsEndKnown holds if the manifest says where the log ends.  If not, a close first replaces it
 \* (L16).
 LogLength == IF me.segs = 0 THEN 0 ELSE (me.segs - 1) * Room + me.last
-IsEndKnown == \E m \in ManifestOf(fs) : m[2] \in {2 * LogLength - 1, 2 * LogLength}
+IsEndKnown == \E m \in ManifestOf(fs) : m.cells \in {2 * LogLength - 1, 2 * LogLength}
 
 \* The manifest is written to a new file, which a rename puts in place.  An open that found the flag
 \* dirty then replaces the format marker in the same way.
@@ -622,6 +625,7 @@ TypeOK ==
   /\ DOMAIN me = DOMAIN NoMemory
   /\ \A what \in DOMAIN left : left[what] >= 0
   /\ may \in [Seqs -> SUBSET States \ {{}}]
+  /\ given \subseteq Seqs /\ hurt \in Hurts \cup {"no"}
 
 \* Each item is in the state that its acknowledged events gave it, or in one that an unacknowledged
 \* event gave it since.  No crash makes the queue corrupt.
@@ -683,7 +687,7 @@ DurableInTime ==
        \A n \in SegmentsOf(me.new) : IsDurable(n)
   \* The manifest of a snapshot counts all its records, so a lost segment is noticed (L16).
   /\ pc = "man.FsyncQueueDir" /\ me.why \in {"open", "compact"} =>
-       \E m \in ManifestOf(fs) : m[2] = 2 * Len(Snapshot(me.st))
+       \E m \in ManifestOf(fs) : m.cells = 2 * Len(Snapshot(me.st))
   \* A snapshot has its items in the order in which they were accepted.
   /\ pc = "names.FsyncQueueDir" =>
        \E rs \in {Joined([n \in 1..(me.n - 1) |-> Content(fs, SegName(me.new, n))], me.n - 1)} :
@@ -745,7 +749,7 @@ FlagTellsTheEnd ==
      /\ pc # "down" /\ pc' = "down" /\ ~Spent("kills") /\ ~Spent("crashes") /\ ~Spent("fails") =>
           /\ flag' = "clean"
           /\ IF pc = "idle" THEN Spent("closes") ELSE pc = "ClearFlag" /\ me.why = "end"
-          /\ \E m \in ManifestOf(fs) : m[2] + 1 >= 2 * ((me.segs - 1) * Room + me.last)]_vars
+          /\ \E m \in ManifestOf(fs) : m.cells + 1 >= 2 * ((me.segs - 1) * Room + me.last)]_vars
 
 \* SELF-CHECK.  An open copies the items, unless the queue was closed cleanly and no record is torn
 \* (D32).

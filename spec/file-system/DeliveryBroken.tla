@@ -9,7 +9,7 @@ EXTENDS Delivery
 
 \* The directory is fsynced only after the rename, as in the original design (L10).
 SkipNames(next) == fs' = fs /\ Goto(next) /\ UNCHANGED <<me, flag, left, History>>
-FsyncQueueDirLetter(out) ==
+FsyncQueueDirOnlyAfter(out) ==
   \/ pc = "names.FsyncQueueDir" /\ out = "ok" /\ SkipNames("man.CreateMeta")
   \/ pc # "names.FsyncQueueDir" /\ SyncsDir(out) /\ UNCHANGED flag
 
@@ -38,29 +38,21 @@ ReadMetaNoMarker ==
   /\ UNCHANGED <<fs, flag, left, History>>
 
 \* The manifest does not record the highest number, so the next one follows the highest in the log.
-ManRecZero(g, b, h) == Id(<<"m", g, b, 0>>)
-NumbersZero == (0..GenMax) \X (0..(2 * Room * SegMax)) \X {0}
+ManRecZero(g, b, h) == Id(<<"manifest", g, b, 0>>)
+NumbersZero == [gen : 0..GenMax, cells : 0..(2 * Room * SegMax), high : {0}]
 
 \* Recovery skips a torn record in any segment, and continues with the next segment.
 LogViewCuts(f, m) ==
-  LET present == {n \in 1..SegMax : <<m[1], n>> \in Present(f)}
+  LET present == {n \in 1..SegMax : <<m.gen, n>> \in Present(f)}
       k == Cardinality(present)
-      cs == [n \in present |-> Content(f, SegName(m[1], n))]
+      cs == [n \in present |-> Content(f, SegName(m.gen, n))]
       rs == SelectSeq(Joined(cs, k), LAMBDA r : r \in LogRecords)
       sane == {s \in Seqs : \E j \in 1..Len(rs) : Meaning[rs[j]][1] = s /\ IsItem[rs[j]]}
   IN  IF present # 1..k THEN Nothing("corrupt")
-      ELSE [kind |-> "ok", gen |-> m[1], segs |-> k, last |-> IF k = 0 THEN 0 ELSE Good(cs[k]),
+      ELSE [kind |-> "ok", gen |-> m.gen, segs |-> k, last |-> IF k = 0 THEN 0 ELSE Good(cs[k]),
             st |-> [s \in Seqs |-> IF s \in sane THEN StateOf(rs, s) ELSE "absent"],
-            high |-> Max(m[3], Top({Meaning[rs[j]][1] : j \in 1..Len(rs)})),
+            high |-> Max(m.high, Top({Meaning[rs[j]][1] : j \in 1..Len(rs)})),
             cut |-> k > 0 /\ EndsTorn(cs[k])]
-
-\* The queue accepts further changes after a failed fsync (L11).
-FsyncSegmentGoesOn(out) ==
-  \/ pc = "FsyncSegment" /\ out = "fail" /\ Outcome(out)
-     /\ fs' \in FsSyncFails(fs, "seg")
-     /\ me' = [me EXCEPT !.st[me.ev[1]] = me.ev[2], !.last = @ + 1, !.high = Max(@, me.ev[1])]
-     /\ Goto("idle") /\ UNCHANGED <<flag, History>>
-  \/ out = "ok" /\ SyncsSegment(out) /\ UNCHANGED flag
 
 \* Recovery trusts what it reads, and truncates a torn tail in place, as in the original design.
 ReadSegmentInPlace ==

@@ -49,9 +49,9 @@ NoJob == [op |-> "", rec |-> "",  \* the kind of the call, and its argument
           needless |-> FALSE,     \* a removal has found a clean flag, and not yet its record
           there |-> << >>]        \* history: the lines that a listing must return
 
-LiveFd(w, t) == Id(<<w, t, "d">>)
-CopyFd(w, t) == Id(<<w, t, "s">>)
-LockFdsUpTo(n) == [k \in 1..n |-> Id(<<"k", k>>)]
+LiveFd(w, t) == Id(<<w, t, "live">>)
+CopyFd(w, t) == Id(<<w, t, "copy">>)
+LockFdsUpTo(n) == [k \in 1..n |-> Id(<<"lock", k>>)]
 AllNames == {"live", "tmp", "lock"}
 AllFds == Range(LockFds) \cup UNION {{LiveFd(w, t), CopyFd(w, t)} : w \in Workers, t \in Threads}
 IsOpen(d) == fs.fd[d] # 0

@@ -3,7 +3,7 @@
 (* A worker owns only the tasks that it runs, and the store knows all others.  Each thread  *)
 (* claims one task, runs it, and stores the outcome.  Workers are stopped and killed, and   *)
 (* they freeze and wake up.  A call of the store may take effect although its caller gets   *)
-(* an error, which the trouble "answer" stands for.                                         *)
+(* an error, which the trouble "lost" stands for.                                           *)
 (*                                                                                          *)
 (* Read this next to store.py, worker.py and outcomes.py in reference/lychgate/queue/.      *)
 (* QueueBroken.tla replaces one definition at a time, and shows what then goes wrong.       *)
@@ -20,7 +20,7 @@ CONSTANTS Workers, Threads, Tasks,
           Troubles, TroublesMax
 ASSUME /\ Keyed \cup Failing \cup Killers \subseteq Tasks /\ Atomic \in BOOLEAN
        /\ {Retries, Revivals, TroublesMax} \subseteq Nat /\ CrashesMax \in Nat \ {0}
-       /\ Troubles \subseteq {"stop", "kill", "freeze", "answer", "power"}
+       /\ Troubles \subseteq {"stop", "kill", "freeze", "lost", "power"}
 
 Slots       == Workers \X Threads       \* A slot is one thread of one worker.
 SlotsOf(w)  == {w} \X Threads
@@ -58,7 +58,7 @@ Init == /\ rows = [i \in Ids |-> NoRow] /\ fsynced = rows
         /\ unserved = FALSE
 
 Count(kind)   == IF kind \in Troubles THEN troubles[kind] ELSE 0
-FaultCount    == Count("kill") + Count("freeze") + Count("answer") + Count("power")
+FaultCount    == Count("kill") + Count("freeze") + Count("lost") + Count("power")
 Trouble(kind) == /\ kind \in Troubles /\ FaultCount + Count("stop") < TroublesMax
                  /\ troubles' = [troubles EXCEPT ![kind] = @ + 1]
 ----------------------------------------------------------------------------------------------
@@ -239,12 +239,12 @@ PowerCut(undone) ==
   /\ fsynced' = rows'
 
 \* A call takes effect, but the thread gets an error, and will repeat the call.
-LoseFinish(s)   == Trouble("answer") /\ Holds(s) /\ StoreOutcome(s) /\ UNCHANGED thread
+LoseFinish(s)   == Trouble("lost") /\ Holds(s) /\ StoreOutcome(s) /\ UNCHANGED thread
 LoseClaim(s, i) == /\ IsAt(s, "claim") \/ (IsAt(s, "finish") /\ thread[s].wantsNext)
-                   /\ Trouble("answer") /\ HeldBy(s) = {} /\ i \in Claimable(s)
+                   /\ Trouble("lost") /\ HeldBy(s) = {} /\ i \in Claimable(s)
                    /\ rows' = AfterClaim(s, i) /\ Renew(s)
                    /\ UNCHANGED <<buried, fsynced, reviving, mode, thread, History>>
-LoseUpdate(s)   == /\ IsAt(s, "update") /\ IsAlone(s) /\ Holds(s) /\ Trouble("answer")
+LoseUpdate(s)   == /\ IsAt(s, "update") /\ IsAlone(s) /\ Holds(s) /\ Trouble("lost")
                    /\ rows' = Marked(s) /\ Renew(s)
                    /\ UNCHANGED <<buried, fsynced, reviving, mode, thread, History>>
 
@@ -269,6 +269,7 @@ TypeOK == /\ rows \in [Ids -> Rows] /\ fsynced \in [Ids -> Rows] /\ buried \in [
           /\ mode \in [Workers -> {"down", "running", "stopping"}]
           /\ \A s \in Slots : DOMAIN thread[s] = DOMAIN Idle /\ thread[s].row \in Rows
           /\ troubles \in [Troubles -> 0..TroublesMax] /\ unserved \in BOOLEAN
+          /\ \A i \in Ids : {told[i].added, told[i].mayRun, told[i].succeeded} \subseteq BOOLEAN
 
 \* THE GUARANTEES.
 IdsOf(t)  == {t} \X (0..Revivals)

@@ -5,8 +5,7 @@ EXTENDS Queue
 \* A thread claims all due tasks, although it can run only one of them.
 ClaimBatch(s, i) == [j \in Ids |-> IF j \in Claimable(s) THEN WithClaim(rows[j], s) ELSE rows[j]]
 
-\* A thread begins its run without checking its lease, or trusts a heartbeat after its freeze.
-BeginAnyway(s)    == ~IsStopping(s)
+\* After a freeze, a thread trusts a new heartbeat, and does not check the lease of its claim.
 TrustHeartbeat(s) == ~IsStopping(s) /\ s[1] \notin lapsed
 
 \* A finish needs only the slot, and no token.

@@ -98,7 +98,6 @@ Interrupted(row) == [Unclaimed(row) EXCEPT !.interrupted = TRUE]
 
 \* SqlBroken replaces each of the following definitions by a design that fails.
 Pinned == open.duplicateOf
-KeepsKeyWhenClaimed(row) == FALSE
 ClaimsToReturn(d, s) == ClaimsOf(d, s)
 RenewedByClaim(row) == Renewed(row)
 PassesFence(row, s, claim) == WorkerOf(row.slot) = WorkerOf(s) /\ row.token = claim.token
@@ -112,8 +111,7 @@ DoClaim(d, s) ==
       THEN [d EXCEPT !.row[CHOOSE t \in ClaimsOf(d, s) : TRUE] = RenewedByClaim(@)]
       ELSE IF due = << >> THEN d
       ELSE [d EXCEPT !.row[Head(due)] =
-              [@ EXCEPT !.slot = s, !.token = @ + 1,
-                        !.hasKey = KeepsKeyWhenClaimed(d.row[Head(due)])]]
+              [@ EXCEPT !.slot = s, !.token = @ + 1, !.hasKey = FALSE]]
 
 Holds(d, s, claim) == claim.id \in RowIds(d) /\ PassesFence(d.row[claim.id], s, claim)
 
@@ -355,5 +353,6 @@ THEOREM Spec => /\ [](TypeOK /\ LeaseIsKept /\ OneClaimPerThread)
                 /\ [](KeySuppressesDuplicates /\ DuplicateIsNotLost)
                 /\ EndedStaysEnded /\ InterruptionsAreExact
 THEOREM FaultMax <= 1 \/ "outage" \notin Faults => (Spec => []LivingWorkersKeepClaims)
-THEOREM FairSpec => EveryTaskEnds
+\* TokenMax bounds the claims of a task, so it must allow one claim more than there are faults.
+THEOREM Outcomes = {"Done"} /\ TokenMax > FaultMax => (FairSpec => EveryTaskEnds)
 =============================================================================

@@ -26,9 +26,6 @@ NeverInterrupt(row) == FALSE
 \* The waiting task runs before the application's transaction commits, and misses its changes.
 NothingLocked == {}
 
-\* A put is dropped because of a task that has already begun.
-KeyKept(row) == row.hasKey
-
 \* The second operator adds the successor again, after it has run.
 AddsUnlessStored(t) == Successor(t) \notin RowIds(db)
 =============================================================================

@@ -113,6 +113,7 @@ Spec == Init /\ [][Next]_vars /\ \A c \in Callers : WF_vars(Work(c))
 -----------------------------------------------------------------------------
 TypeOK ==
   /\ pc \in [Callers -> {"join", "begin", "write", "fsync", "follow", "done"}]
+  /\ \A c \in Callers : pc[c] \notin {"join", "done"} => batch[c] \in Callers
   /\ state \in [Callers -> {"unused", "collecting", "writing", "ended", "abandoned"}]
   /\ \A c \in Callers : pc[c] = "done" <=> told[c] \in {"durable", "absent", "unknown"}
   /\ \A c \in durable : copies[c] > 0

@@ -10,6 +10,8 @@ from lychgate_tools.page import sources
 from lychgate_tools.page.trace import Excerpt
 from lychgate_tools.ui import ExitCode, UserError
 
+CONTEXT_LINES = 2
+
 
 def source(path: str) -> str:
     return (ROOT / path).read_text(encoding="utf-8")
@@ -42,11 +44,18 @@ def _does_not_fit(entry: str, reason: str) -> UserError:
 
 
 def gap(switch: Switch) -> list[Excerpt]:
-    """Return each function that a switch changes, with the lines that it removes and adds."""
+    """Return the lines that a switch removes and adds, with a few lines around them."""
     correct = dict(sources.functions(switch.path, source(switch.path)))
     broken = dict(sources.functions(switch.path, switch.source()))
     return [
-        sources.changed(correct[name], [line for line in broken[name].lines if line.strip()])
-        for name in correct
-        if correct[name].lines != broken[name].lines
+        _near_changes(sources.changed(whole, [it for it in broken[name].lines if it.strip()]))
+        for name, whole in correct.items()
+        if whole.lines != broken[name].lines
     ]
+
+
+def _near_changes(whole: Excerpt) -> Excerpt:
+    changed = [*whole.removed, *(after for after, _ in whole.added)]
+    first, last = max(whole.first, min(changed) - CONTEXT_LINES), max(changed) + CONTEXT_LINES
+    lines = whole.lines[first - whole.first : last - whole.first + 1]
+    return replace(whole, first=first, lines=lines)

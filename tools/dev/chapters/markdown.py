@@ -100,7 +100,7 @@ def _switch(switch: Switch, pictures: dict[str, str]) -> Iterator[str]:
     if found.shrunk:
         yield f"**Hypothesis.** {traces.MACHINE}"
         yield _fenced("text", [*found.shrunk, found.error])
-    yield f"**The conformance suite.** {found.suite}"
+    yield found.suite
     yield "</details>"
 
 

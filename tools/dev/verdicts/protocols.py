@@ -25,13 +25,13 @@ class Protocol(NamedTuple):
 
 PROTOCOLS = (
     Protocol(
-        name="Lock",
-        purpose="It keeps two workers from changing the dead-letter file at the same time.",
-        guarantees=("OneAtATime", "NoLoss"),
-        detailed_model="MCLock",
-        broken_model="DeadLetterBrokenNoLock",
-        actions=("Lock", "TimeOut", "Unlock", "ReadFlag", "SetFlag", "ClearFlag"),
-        sweeps=(("pause", "add-dead"), ("pause", "remove-dead"), ("power-cut", "others-repeat")),
+        name="Append",
+        purpose="It keeps a power cut from losing a record that was acknowledged.",
+        guarantees=("NoLoss",),
+        detailed_model="MCDeadTasks",
+        broken_model="DeadLetterBrokenNoFsync",
+        actions=("Write", "Fsync"),
+        sweeps=(("calls", "add-dead"), ("power-cut", "add-dead")),
     ),
     Protocol(
         name="Tail repair",
@@ -43,15 +43,6 @@ PROTOCOLS = (
         sweeps=(("kill", "add-dead"), ("error", "add-dead"), ("power-cut", "add-large")),
     ),
     Protocol(
-        name="Append",
-        purpose="It keeps a power cut from losing a record that was acknowledged.",
-        guarantees=("NoLoss",),
-        detailed_model="MCDeadTasks",
-        broken_model="DeadLetterBrokenNoFsync",
-        actions=("Write", "Fsync"),
-        sweeps=(("calls", "add-dead"), ("power-cut", "add-dead")),
-    ),
-    Protocol(
         name="Compaction by rename",
         purpose="It keeps a power cut from undoing a removal, or from losing the other records.",
         guarantees=("NoLoss", "RemovalStays", "RemovedStaysAway"),
@@ -59,6 +50,15 @@ PROTOCOLS = (
         broken_model="DeadLetterBrokenNoFsyncDir",
         actions=("Copy", "FsyncCopy", "Rename", "FsyncDir"),
         sweeps=(("kill", "remove-dead"), ("power-cut", "remove-dead")),
+    ),
+    Protocol(
+        name="Lock",
+        purpose="It keeps two workers from changing the dead-letter file at the same time.",
+        guarantees=("OneAtATime", "NoLoss"),
+        detailed_model="MCLock",
+        broken_model="DeadLetterBrokenNoLock",
+        actions=("Lock", "TimeOut", "Unlock", "ReadFlag", "SetFlag", "ClearFlag"),
+        sweeps=(("pause", "add-dead"), ("pause", "remove-dead"), ("power-cut", "others-repeat")),
     ),
     Protocol(
         name="Handoff",

@@ -54,7 +54,7 @@ in any language that speaks the protocol in
 {PAGE}
 
 exit codes:
-  0 no finding   1 a finding   2 a declared guarantee was not tested
+  0 no finding   1 a finding   2 a declared or chosen guarantee was not tested
   3 the adapter or the suite failed   4 the command line is wrong"""
 
 
@@ -84,7 +84,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="N",
         type=positive,
         default=1,
-        help="take N times larger samples of scenarios, strikes and crash states",
+        help="take N times larger samples of scenarios, interruptions and crash states",
     )
     add("--seed", metavar="N", type=int, default=0, help="seed of the samples (default: 0)")
     add(
@@ -155,7 +155,7 @@ def _conform(args: argparse.Namespace) -> int:
     )
     if args.junit:
         _write(Path(args.junit), "")  # A bad path must show before the run, and not after it.
-    with _target(args) as target, Progress("conform", unit="sweeps") as progress:
+    with _target(args) as target, Progress("conform", unit="steps") as progress:
 
         def show(done: int, total: int, last: str) -> None:
             progress.total = total

@@ -237,7 +237,7 @@ class Durable(DurableCalls):
 
 
 class Mapped(Durable):
-    """Writes through a shared mapping, which strace cannot see, so it is NOT MEASURED."""
+    """Writes through a shared mapping, which strace cannot see, so it is not tested."""
 
     def write(self, fd: int, data: bytes) -> None:
         size = os.fstat(fd).st_size
