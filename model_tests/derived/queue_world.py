@@ -242,7 +242,7 @@ class World:
 
     def may_have_copies(self) -> bool:
         """Return True after a power cut, or if two processes may have stored one successor."""
-        was_retried = any(isinstance(it, events.Retrying) for it in self.history)
+        was_retried = "before retry_dead" in self.seams_passed
         return events.MayRepeat() in self.history or (was_retried and not self.storage.is_shared)
 
     def work_of(self, task_id: str) -> Work:
