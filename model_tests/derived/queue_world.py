@@ -798,7 +798,8 @@ class Node:
         assert shift is not None
         label, began = world.labels[running.task_id], world.scheduler.now
         thread = int(world.scheduler.current.name.removeprefix("worker-"))
-        world.record(events.Began(label, shift.name, running.attempt, run))
+        record: Any = shift.leases[thread].claim.value
+        world.record(events.Began(label, shift.name, running.attempt, run, record["crashes"]))
         shift.step(thread, "BeginRun")
         shift.runs[thread] = run
         with world.checking():

@@ -62,6 +62,7 @@ class Began:
     worker: str
     attempt: int  # This is `current().attempt`.
     run: int  # No other run in the history has this number.
+    crashes: int | None = None  # The record of the task has this count, if the history knows it.
 
 
 @dataclass(frozen=True)

@@ -76,12 +76,14 @@ class Model:
     initial: Life
     steps: dict[Life, list[tuple[str, Life]]]
     modulus: int
+    crashes_max: int
 
 
 @cache
 def _model(rules: Rules) -> Model:
     module, config = graph.source_of("OneTask")
-    for name, value in (("CrashesMax", max(2, rules.crashes_max)), ("Atomic", rules.atomic)):
+    crashes_max = max(2, rules.crashes_max)  # A task that has never crashed need not run alone.
+    for name, value in (("CrashesMax", crashes_max), ("Atomic", rules.atomic)):
         config = re.sub(rf"{name} = \w+", f"{name} = {str(value).upper()}", config)
     states = graph.load(module, config)
     records: list[Any] = [mapping(states.value(it, "life")) for it in range(len(states.states))]
@@ -90,7 +92,8 @@ def _model(rules: Rules) -> Model:
         life: [(action, lives[target]) for action, target in edges]
         for life, edges in zip(lives, states.edges, strict=True)
     }
-    return Model(lives[states.initial[0]], steps, 1 + max(life.attempts for life in lives))
+    modulus = 1 + max(life.attempts for life in lives)
+    return Model(lives[states.initial[0]], steps, modulus, crashes_max)
 
 
 def _hidden_steps(model: Model, guess: Guess, causes: Causes) -> Iterator[Guess]:
@@ -302,6 +305,10 @@ class Judge:
             lambda it: (it.life.attempts + 1 - run.attempt) % self._model.modulus == 0,
             f"cannot be at attempt {run.attempt}",
         )
+        if run.crashes is not None:
+            crashes = min(run.crashes, self._model.crashes_max - 1)  # OneTask counts no further.
+            reason = f"cannot have crashed {run.crashes} times in a row"
+            self._keep(task, lambda it: it.life.crashes == crashes, reason)
         self._keep(
             task,
             lambda it: bool(self._step(it, "BeginRun")),
