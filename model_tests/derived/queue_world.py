@@ -626,7 +626,11 @@ class Node:
             world.checks.timing[self.shift].spare_polls += 1
 
     async def run(self, until_idle: bool) -> None:
+        if self.loop is not None and self.world.scheduler.random.randrange(2):
+            await _survive_a_cancellation()
+            self._cancelled_at.pop(asyncio.current_task(), None)  # That may have hidden another.
         world, had_stopped, is_overtaken = self.world, self.has_stopped, self.stop_has_returned
+        earlier_cancellations = _cancellations() if self.loop else 0
         mine: list[Shift] = []
         _own_shift.set(mine)
         error: BaseException | None = None
@@ -642,7 +646,7 @@ class Node:
             self._note_stop()
             self.stop_has_returned = True
             self.has_stopped |= not until_idle
-            await self._outlast(mine[0])
+            await self._outlast(mine[0], _cancellations() - earlier_cancellations)
         assert not had_stopped, "a queue that had stopped has run again"
         # One call of `run` may follow `stop`, and it must return at once.
         self.has_stopped |= is_overtaken
@@ -658,15 +662,14 @@ class Node:
         world.record(events.Stopped(mine[0].name))
         world.shifts.remove(mine[0])
 
-    async def _outlast(self, shift: Shift) -> None:
+    async def _outlast(self, shift: Shift, cancellations: int) -> None:
         """Wait for the worker's threads, which outlive `run` if it is cancelled a second time."""
 
         def has_ended() -> bool:
             return self.inside._worker is not shift.worker
 
         if not has_ended():
-            task = asyncio.current_task()
-            assert task is not None and task.cancelling() > 1, "run has left its worker behind"
+            assert cancellations > 1, "run has left its worker behind"
             await to_its_end(self.process.call(partial(self.world.scheduler.wait, has_ended)))
 
     def _new_worker(self, new_worker: Any, until_idle: bool, run_coroutine: object) -> Any:
@@ -835,6 +838,20 @@ class Node:
         if shift.runs.pop(thread, None) == run:  # Otherwise the worker has given the task back.
             world.checks.delays[shift, thread] = delay
             shift.step(thread, "EndRun", outcome)
+
+
+async def _survive_a_cancellation() -> None:
+    """Catch a cancellation of the calling task, as a program may do before it calls the queue."""
+    task = asyncio.current_task()
+    assert task is not None
+    task.cancel()
+    with suppress(asyncio.CancelledError):
+        await asyncio.sleep(0)
+
+
+def _cancellations() -> int:
+    task = asyncio.current_task()
+    return 0 if task is None else task.cancelling()
 
 
 async def _result(returned: Any) -> Any:

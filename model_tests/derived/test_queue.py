@@ -90,7 +90,7 @@ HOW = st.builds(
     is_batch=st.booleans(),
 )
 FAULTS = ["freeze", "kill", "stop", "outage", "power cut"]
-WHO = st.integers(0, NODES_MAX - 1)
+WHO = FEW = st.integers(0, NODES_MAX - 1)
 
 THEN = seconds(0, 5) | st.integers(0, 40)
 """A float lets that many seconds pass. An integer lets the threads take only that many steps."""
@@ -115,8 +115,16 @@ class QueueMachine(RuleBasedStateMachine):
     storage = "memory"
     world: World
 
-    @initialize(settings=SETTINGS, workers=st.integers(0, 2), works=WORKS, traps=WORK_TRAPS)
-    def begin(self, settings: Settings, workers: int, works: list[Work], traps: list[Trap]) -> None:
+    @initialize(settings=SETTINGS, workers=FEW, works=WORKS, traps=WORK_TRAPS, producers=FEW)
+    def begin(
+        self,
+        settings: Settings,
+        workers: int,
+        works: list[Work],
+        traps: list[Trap],
+        producers: int = 0,
+    ) -> None:
+        """Start workers, and processes that only enqueue. Without those, a worker enqueues."""
         # `teardown` skips its checks after a failure, but only if this example has raised it.
         self._earlier_error = sys.exception()
         gc.collect(1)  # This frees the last example, as the fixture `quiet` explains.
@@ -124,8 +132,10 @@ class QueueMachine(RuleBasedStateMachine):
         for _ in range(workers):
             node = self._new_node(self.is_async)
             node.spawn(node.run, False)
+        nodes = [self._new_node(self.is_async) for _ in range(producers)]
+        callers = [self.world.nodes.index(it) for it in nodes if it in self.world.nodes]
         if works:
-            self.enqueue([0], works, How(), traps, 0)
+            self.enqueue(callers or [0], works, How(), traps, 0)
 
     # THE APPLICATION
 

@@ -26,8 +26,10 @@ from harness.walk import run_examples, walk_every_edge
 from lychgate import DeadTask, Sql, SqlError
 from lychgate.clock import SystemClock
 from lychgate.queue.store import Claim, DeadLetter, Done, GiveBack, NewTask, Outcome, Retry, Slot
+from lychgate.sql import statements
 from lychgate.sql.driver import Connection
 from lychgate.sql.options import driver_of
+from lychgate.sql.rows import dead_row
 from lychgate.sql.schema import apply
 from lychgate_tools.tlc.values import mapping
 from sql.database import connect_as_application, pass_time
@@ -90,12 +92,18 @@ class SqlStore(Twin):
         self.claims: dict[Thread, Claim | None] = {}
         self.late: list[Callable[[], object]] = []
         self.application: Any = None
+        # The store begins with dead tasks that no step touches, and reads a few rows at a time.
+        self.others = [f"other {number}." for number in range(self.random.randint(0, 4))]
+        self.clean_up.enter_context(mock.patch.object(statements, "MANY", self.draw(1, 3)))
 
-        def empty(db: Connection) -> None:
+        def reset(db: Connection) -> None:
             for table in ("tasks", "workers", "dead_tasks"):
                 db.change(f"DELETE FROM lychgate_{table}")
+            for other in self.others:
+                row = dead_row(self.backend.codec, other, None, ValueError(), "class", 1)
+                self.backend._sql.add_dead(db, row)
 
-        self.pool.transact("test", empty)
+        self.pool.transact("test", reset)
 
     # THE CALLS OF A THREAD.
 
@@ -199,8 +207,9 @@ class SqlStore(Twin):
             expected = [("DeadLetter", "ValueError", "text", "class", 3)]
             is_dead = task in self.state["db"]["dead"]
             assert [*map(_fields, listed)] == expected * is_dead, f"the dead tasks are {dead}"
-        offset = self.random.randint(0, len(dead))
-        assert self.backend.list_dead_tasks(1, offset) == dead[offset:][:1], "a page is wrong"
+        assert [it.task_id for it in dead[: len(self.others)]] == self.others, "the list differs"
+        size, offset = (self.random.randint(0, len(dead)) for _ in range(2))
+        assert self.backend.list_dead_tasks(size, offset) == dead[offset:][:size], "a page is wrong"
 
     def compare_tables(self, state: State) -> None:
         columns = "id, owner_id, slot, token, interruptions, task_key, serialized_task"
@@ -223,7 +232,8 @@ class SqlStore(Twin):
             for task in state["db"]["line"]
         ]
         assert found == expected, f"the tasks differ: {found} are stored, and not {expected}"
-        dead = [int(task[-1]) for (task,) in self.read("SELECT task_id FROM lychgate_dead_tasks")]
+        dead_ids = self.read("SELECT task_id FROM lychgate_dead_tasks")
+        dead = [int(task[-1]) for (task,) in dead_ids if task not in self.others]
         assert sorted(dead) == sorted(state["db"]["dead"]), "the dead tasks differ"
 
     def read(self, select: str) -> list[Any]:
