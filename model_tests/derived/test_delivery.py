@@ -93,9 +93,9 @@ class Delivery(Twin):
     def create_segment(self, out: str, then: int) -> None:
         me = self.state["me"]
         if self.before["pc"] != "idle":
-            return self._step("open", file_name(f"g{me['new']}s{me['n']}"), out)
+            return self._step("open", file_name(f"gen{me['new']}seg{me['n']}"), out)
         self._begin_change(*(me["ev"] if out == "ok" else (me["high"] + 1, "pending")))
-        self._step("open", file_name(f"g{me['gen']}s{self.before['me']['segs'] + 1}"), out)
+        self._step("open", file_name(f"gen{me['gen']}seg{self.before['me']['segs'] + 1}"), out)
 
     @action
     def append_event(self, item: int, to: str, write: str) -> None:

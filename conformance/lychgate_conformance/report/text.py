@@ -18,7 +18,7 @@ def as_text(report: Report) -> str:
 
 def finding_text(finding: Finding) -> str:
     """Return a finding. Its title is its signature, which a list of known failures can take."""
-    lines = [_sentence(finding.text), *filter(None, [finding.cause.text])]
+    lines = [sentence(finding.text), *filter(None, [finding.cause.text])]
     if finding.file_systems:
         lines.append(f"This can happen on {_listed(finding.file_systems)}.")
     elif finding.file_systems is not None:
@@ -44,7 +44,7 @@ def finding_text(finding: Finding) -> str:
     return "\n  ".join([f"FAILED  {finding.signature}", *map(_printable, lines)])
 
 
-def _sentence(text: str) -> str:
+def sentence(text: str) -> str:
     """Give a text its full stop and its capital letter, unless it begins with a method's name."""
     begins_with_word = text.partition(" ")[0] in ("the", "in", "after")
     return (text[0].upper() + text[1:] if begins_with_word else text) + "."

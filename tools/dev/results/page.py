@@ -17,6 +17,7 @@ from typing import Any
 
 from dev.results.stores import KINDS, SCENARIO, Bug, Measured, Outcome, store_named
 from examples.third_party import Peer, all_stores, spec
+from lychgate_conformance.report.text import sentence
 
 _HEAD = """# Does my queue lose tasks?
 
@@ -36,6 +37,8 @@ _READING = f"""- Each store ran one scenario, `{SCENARIO}`. It opens a new store
 - A power cut *may* leave what is shown, because the [file-system model](crash-handbook.md)
   `portable` allows all that POSIX does. A store that fails is tried again under the model of ext4,
   and "not seen on ext4" means that it has passed that run.
+- "After a kill or a failed call" means that the power cut alone has done no harm. For example,
+  SQLite goes on after a failed fsync of its directory.
 - No package documents what happens when a system call fails. If a package promises durable writes,
   we expect that promise to hold after a failed call too.
 - [results.json](results.json) has the command for every cell, and the reason for each one that was
@@ -141,6 +144,8 @@ def _cell(store: Measured, kind: str) -> str:
     if bug := outcome.bug:
         anchor = re.sub(r"[^\w\- ]", "", _peer(store).name.lower()).replace(" ", "-")
         link = f"[{_EFFECTS.get(bug.effect, bug.effect)}](#{anchor})"
+        # The first run has no other interruption, and the first failure ends the measurement.
+        link += " after a kill or a failed call" if kind == "power-cut" and outcome.runs > 1 else ""
         link += ", not seen on ext4" if kind == "power-cut" and bug.model != "ext4" else ""
         is_broken = is_promised and bug.effect not in _peer(store).allows
         return f"**{link}**" if is_broken else f"{link} (not promised)"
@@ -155,7 +160,7 @@ def _findings(store: Measured) -> Iterator[str]:
     for kind, heading in KINDS.items():
         outcome = store.outcomes[kind]
         if bug := outcome.bug:
-            text = f"{bug.text[:1].upper()}{bug.text[1:].rstrip('.')}. {bug.cause}".strip()
+            text = f"{sentence(bug.text.rstrip('.'))} {bug.cause}".strip()
             yield (
                 f"- **{heading.capitalize()}**, version {store.version}, {_setting(store)}. "
                 f"{html.escape(text, quote=False).replace('*', '&#42;')}<br>`{outcome.command}`"
