@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import json
 from bisect import bisect_right
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass, replace
 from random import Random
 from typing import NamedTuple
@@ -37,6 +37,7 @@ from lychgate_conformance.powercut.micro_ops import (
     EntryAdd,
     EntryDrop,
     Scope,
+    Sync,
     entry_of,
 )
 from lychgate_conformance.powercut.models import Model as FileSystem
@@ -176,9 +177,21 @@ class Crashes:
                 it for it in moments if 0 <= self._finished(it) - self._finished(near.at) <= 1
             ]
         if self.has_server:
-            moments = _sample_of(moments, self.replay.reports, Random(seed))
+            moments = self._sample_of(moments, Random(seed))
         listing = Listing(timeline, most, moments, seed, True, self._is_possible)
         return (cut for cut, _, _ in listing.trees())
+
+    def _sample_of(self, moments: list[int], chance: Random) -> list[int]:
+        """Return the last moment, a few right after a reply, and a few within a call.
+
+        Within a call, the moments right before an fsync come first, because most can be lost then.
+        """
+        replies, log = self.replay.reports, self.recording.disk.log
+        shuffled = chance.sample(moments, len(moments))
+        after = [at for at in shuffled if at in replies]
+        inside = [at for at in shuffled if at not in replies and at < max(replies, default=0)]
+        inside.sort(key=lambda at: not isinstance(log[at], Sync))
+        return sorted({*moments[-1:], *after[:_SERVER_MOMENTS], *inside[:_SERVER_MOMENTS]})
 
     def _after_failed_sync(self) -> list[int]:
         """Return the moments of the few calls after a failed fsync, whose data is lost."""
@@ -370,12 +383,3 @@ class Crashes:
                 f"  it keeps {cut.tear.length} bytes of {self._call_text(self._torn(cut))}"
             )
         return lines
-
-
-def _sample_of(moments: Sequence[int], replies: Collection[int], chance: Random) -> list[int]:
-    """Return the last moment, a few right after a reply, and a few within a call."""
-    chosen = set(moments[-1:])
-    for is_reply in (True, False):
-        some = [it for it in moments if (it in replies) == is_reply]
-        chosen.update(chance.sample(some, min(len(some), _SERVER_MOMENTS)))
-    return sorted(chosen)
