@@ -59,7 +59,7 @@ def test_sqlite_survives_power_cuts(scenario: str) -> None:
 @pytest.mark.parametrize("backend", SERVERS, indirect=True)
 def test_the_power_cuts_of_a_foreign_server_are_not_tested(backend: str) -> None:
     """The suite cannot reach the files of a server that it has not started (Q1)."""
-    report = run(Target(backend), Options(["power-cut"], "add-dead"))
+    report = run(Target(backend, {"survives_host_crash": True}), Options(["power-cut"], "add-dead"))
     verdicts = {it.kind: it.verdict for it in report.guarantees}
     assert report.exit_code == 2 and verdicts[Kind.POWER_CUT] is Verdict.NOT_TESTED
 

@@ -4,7 +4,8 @@ A real worker sees only the tasks that it has claimed, whereas the suite expects
 sees every pending task. So here tasks have no owner, `pending_tasks` lists them all without
 claiming any, and `add_dead_task` does not remove the pending task. The statements, the pool and the
 errors are those of the real backend. Claims and leases have their own tests in `model_tests/sql`.
-`any_text` is false, because ids are limited to 255 bytes (Q2).
+`any_text` is false, because ids are limited to 255 bytes (Q2). Only `sqlite` gets power cuts,
+because the suite does not start the servers of the other two. docs/results.md crashes PostgreSQL.
 
     sqlite      one database file in the run's directory
     postgres    LYCHGATE_SQL_URL names the server; each directory and prefix is a schema there
@@ -43,7 +44,6 @@ class SqlStore(Sql):
         "fsync_policy": "always",
         "pending_scope": "all",
         "any_text": False,
-        "survives_host_crash": True,
         "multi_thread": True,
         "fork_safe": True,
     }
@@ -79,7 +79,11 @@ class SqlStore(Sql):
 class SqliteStore(SqlStore):
     """The store is a file below its path, with the two files that SQLite keeps beside it."""
 
-    capabilities: ClassVar[Mapping[str, object]] = {**SqlStore.capabilities, "uses_path": True}
+    capabilities: ClassVar[Mapping[str, object]] = {
+        **SqlStore.capabilities,
+        "uses_path": True,
+        "survives_host_crash": True,
+    }
 
     def __init__(self, path: str, prefix: str = "", fsync_frequency: float = 0.0) -> None:
         """Open a store in a file of this directory, and create its tables."""
