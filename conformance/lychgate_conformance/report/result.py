@@ -33,7 +33,7 @@ class Guarantee:
     reason: str = ""
     """This says why the guarantee was not tested, or what the error was."""
     is_due: bool = True
-    """The options name the guarantee, or the backend declares it and they do not leave it out."""
+    """The backend declares the guarantee, and the options have not left it out."""
 
     @property
     def tally(self) -> Tally:
@@ -104,7 +104,7 @@ def guarantees(
             found.append(_judged(kind, capabilities, own, planned, failed))
             continue
         verdict = Verdict.FAILED if failed else Verdict.NOT_TESTED
-        found.append(Guarantee(kind, verdict, {}, reason, is_due=kind in options.kinds))
+        found.append(Guarantee(kind, verdict, {}, reason, is_due=False))
     return tuple(found)
 
 

@@ -101,7 +101,7 @@ def conclusion(report: Report) -> str:
     elif not due:
         said = "was not tested, because no guarantee that it declares fits the options"
     elif untested := [it.kind for it in due if it.reason]:
-        said = f"has guarantees that were not tested: {', '.join(untested)}"
+        said = f"declares guarantees that were not tested: {', '.join(untested)}"
     else:
         passed = sum(it.tally.passed for it in due)
         new = " new" if report.findings else ""

@@ -54,7 +54,7 @@ in any language that speaks the protocol in
 {PAGE}
 
 exit codes:
-  0 no finding   1 a finding   2 a declared or chosen guarantee was not tested
+  0 no finding   1 a finding   2 a declared guarantee was not tested
   3 the adapter or the suite failed   4 the command line is wrong"""
 
 
