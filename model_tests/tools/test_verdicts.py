@@ -114,25 +114,25 @@ def test_a_run_chooses_everything_that_the_verdicts_need() -> None:
 
 
 def test_each_cell_counts_only_what_belongs_to_its_protocol() -> None:
-    append = judge.rows(passing())[2]
+    append = judge.rows(passing())[0]
     cells = [str(verdict) for verdict in append.verdicts]
     assert cells == ["passed: 3 models", "passed: 4 edges", "passed: 6 runs"]
-    assert "4 of 20 edges of `Write` and `Fsync`" in sentences(passing(), 2, MACHINE)
+    assert "4 of 20 edges of `Write` and `Fsync`" in sentences(passing(), 0, MACHINE)
 
 
 @pytest.mark.parametrize(
     ("model", "verdict", "column"),
     [
-        (MODEL, "violates OneAtATime", "F~~~~+"),
+        (MODEL, "violates OneAtATime", "~~~F~+"),
         (MODEL, "violates NoLoss", "FFFFF+"),
-        (MODEL, "violates RemovalStays", "~~~F~+"),
+        (MODEL, "violates RemovalStays", "~~F~~+"),
         (MODEL, "violates Deadlock", "FFFFF+"),
         (MODEL, "ok", "FFFFF+"),  # A property cannot fail.
         (MODEL, "error timeout", "~~~~~+"),
-        ("MCDeadTasks", "violates EarlierIntact", "+FFF++"),
+        ("MCDeadTasks", "violates EarlierIntact", "FFF+++"),
         ("DeadLetterBrokenNoRepair", "ok", "+F++++"),
-        ("DeadLetterBrokenNoFsync", "violates OneAtATime", "++F+++"),
-        ("DeadLetterBrokenNoLock", "error memory", "~+++++"),
+        ("DeadLetterBrokenNoFsync", "violates OneAtATime", "F+++++"),
+        ("DeadLetterBrokenNoLock", "error memory", "+++~++"),
         ("Queue", "violates NothingIsLost", "+++++F"),
     ],
 )
@@ -147,8 +147,8 @@ def test_a_guarantee_that_the_model_no_longer_checks_does_not_hold() -> None:
     reports = with_model(
         MODEL, conditions_reached=["OneAtATime", "NoLoss", "TasksAreKept", "TasksStayPut"]
     )
-    assert columns(reports)[TLC] == "+++~++"
-    assert "does not check `RemovalStays`" in sentences(reports, 3, TLC)
+    assert columns(reports)[TLC] == "++~+++"
+    assert "does not check `RemovalStays`" in sentences(reports, 2, TLC)
 
 
 @pytest.mark.parametrize("key", ["dead_actions", "dead_clauses"])
@@ -168,8 +168,8 @@ def test_an_action_that_no_example_took_is_not_checked() -> None:
     reports = passing()
     reports.machine["models"][0]["actions"]["Fsync"]["taken"] = 0
     del reports.machine["models"][0]["actions"]["Repair"]
-    assert columns(reports)[MACHINE] == "+?~+++"
-    assert "No example took `Fsync`" in sentences(reports, 2, MACHINE)
+    assert columns(reports)[MACHINE] == "~?++++"
+    assert "No example took `Fsync`" in sentences(reports, 0, MACHINE)
 
 
 @pytest.mark.parametrize(("passed", "failed", "sign"), [(2, 1, "F"), (0, 0, "~")])
