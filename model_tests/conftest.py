@@ -17,7 +17,7 @@ pytest.register_assert_rewrite(*AREAS)
 
 # By default, Hypothesis fails a test if an example takes more than 200 ms, or is slow to generate.
 # That says how busy the machine is, and nothing about the code.
-# Continuous integration runs the same examples each time (decision 63).
+# Continuous integration uses fixed seeds (decision 63).
 settings.register_profile(
     "untimed",
     settings.default,

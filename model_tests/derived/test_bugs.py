@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import logging
+from concurrent.futures import ProcessPoolExecutor
+from multiprocessing import get_context
+
 import pytest
 
 from derived.test_queue import quiet, search  # noqa: F401
@@ -33,10 +37,20 @@ def test_the_specification_rejects_a_story_with_a_bug(bug: Mutant) -> None:
         sweep(story, storage, times=1000)
 
 
-def test_hypothesis_shrinks_a_failure_of_the_queue_to_a_few_steps() -> None:
-    """This bug needs no fault and no special schedule, so the shrunk example has neither."""
-    bug = catalogue()["delay-is-ignored"]
+def shrunk_steps(name: str) -> list[str]:
+    """Return the steps to which Hypothesis shrinks the failure that a bug of the queue causes."""
+    bug = catalogue()[name]
     with planted(bug), pytest.raises(Rejected, match=bug.notes["finds"]) as failure:
         search("plain", examples=500, repeatable=True)
-    steps = [note for note in failure.value.__notes__ if note.startswith("state.")]
+    return [note for note in failure.value.__notes__ if note.startswith("state.")]
+
+
+def test_hypothesis_shrinks_a_failure_of_the_queue_to_a_few_steps() -> None:
+    """This bug needs no fault and no special schedule, so the shrunk example has neither.
+
+    Hypothesis also draws the constants of every module that has been imported. The search runs in a
+    new process, so that it does not depend on which tests have run before.
+    """
+    with ProcessPoolExecutor(1, get_context("spawn"), initializer=logging.disable) as process:
+        steps = process.submit(shrunk_steps, "delay-is-ignored").result()
     assert len(steps) <= 5 and not any("Trap(" in step for step in steps), steps

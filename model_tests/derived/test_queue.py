@@ -213,9 +213,11 @@ class QueueMachine(RuleBasedStateMachine):
         node.spawn(node.inspect)
         self.world.settle()
 
+    # Hypothesis shrinks each step towards the rule with the fewest arguments and the first name. It
+    # can only delete such a step if that rule has no precondition, so `inspect` must come first.
     @precondition(lambda self: not self.world.shifts and self.world.limits.high_water)
     @rule(who=WHO)
-    def fill(self, who: int) -> None:
+    def reach_high_water(self, who: int) -> None:
         node = self._node(who)
         self.world.settle()
         node.spawn(node.fill)

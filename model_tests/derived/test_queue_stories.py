@@ -170,7 +170,7 @@ def enqueue_at_the_start(machine: QueueMachine) -> None:
 def back_pressure(machine: QueueMachine) -> None:
     enqueue(machine, "succeed", 0.0, delay=6.0)
     enqueue(machine, "enqueue", 0.0)
-    machine.fill(0)
+    machine.reach_high_water(0)
     machine.wait(3.0)
     machine.run(0, False, [], 4.0)
     enqueue(machine, "succeed", 3.0)
