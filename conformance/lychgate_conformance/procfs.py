@@ -5,8 +5,7 @@ from __future__ import annotations
 import ctypes
 import os
 import socket
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from lychgate_conformance.powercut.syscalls import Files
@@ -30,17 +29,33 @@ def libc(name: str, *args: object) -> int:
     return result
 
 
+def of_every_process(name: str) -> Iterator[tuple[int, bytes]]:
+    """Yield the id of each process, and the content of its file with this name in /proc."""
+    return _numbered("/proc", name)
+
+
+def _numbered(directory: str, name: str) -> Iterator[tuple[int, bytes]]:
+    """Read a file in each numbered directory. `Path.glob` may raise if a process ends meanwhile."""
+    try:
+        numbers = [int(it) for it in os.listdir(directory) if it.isdigit()]
+    except OSError:  # The process has ended, or there is no /proc.
+        return
+    for number in numbers:
+        try:
+            content = Path(directory, str(number), name).read_bytes()
+        except OSError:  # It has ended, or it belongs to another user.
+            continue
+        yield number, content
+
+
 def is_working(pid: int) -> bool:
     """Tell whether a thread of a process runs, or waits for the processor or the disk.
 
     Load does not make a process sleep, so this tells a slow process from one that waits. The result
     is False where there is no /proc.
     """
-    for status in Path(f"/proc/{pid}/task").glob("*/stat"):
-        with suppress(OSError):  # The thread has ended meanwhile.
-            if status.read_bytes().rpartition(b")")[2].split()[0] in (b"R", b"D"):
-                return True
-    return False
+    threads = _numbered(f"/proc/{pid}/task", "stat")
+    return any(stat.rpartition(b")")[2].split()[:1] in ([b"R"], [b"D"]) for _, stat in threads)
 
 
 def read_memory(thread: int, address: int, size: int) -> bytes:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import re
 import shutil
+import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -10,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from examples import EXAMPLES
+from lychgate_conformance import procfs
 from lychgate_conformance.adapter import python_adapter as python_source
 from lychgate_conformance.powercut.strace import strace_path
 
@@ -51,13 +54,22 @@ def _compiled(compiler: str, place: Path) -> Path:
     return program
 
 
-def processes_below(path: Path) -> list[str]:
+def processes_below(path: Path) -> list[int]:
     """Return the ids of the processes whose environment variable MARK names this directory."""
-    found = []
-    for environ in Path("/proc").glob("[0-9]*/environ"):
-        try:
-            if f"MARK={path}".encode() in environ.read_bytes():
-                found.append(environ.parent.name)
-        except OSError:
-            continue
-    return found
+    mark = f"MARK={path}".encode()
+    return [pid for pid, it in procfs.of_every_process("environ") if mark in it.split(b"\0")]
+
+
+def survivors(path: Path) -> list[int]:
+    """Return the marked processes that nobody has killed.
+
+    A killed process disappears only when it next gets the processor, and only its parent can wait
+    for that. Until then, /proc shows SIGKILL among its pending signals.
+    """
+    statuses = dict(procfs.of_every_process("status"))
+    return [pid for pid in processes_below(path) if not _is_killed(statuses.get(pid, b""))]
+
+
+def _is_killed(status: bytes) -> bool:
+    pending = re.search(rb"ShdPnd:\t(\w+)", status)
+    return pending is not None and bool(int(pending[1], 16) & 1 << (signal.SIGKILL - 1))

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from conformance.languages import processes_below
+from conformance.languages import survivors
 from lychgate_tools.cli import main
 
 ADAPTER = """
@@ -67,7 +67,7 @@ def test_a_mistake_is_named_and_no_process_stays(
     assert main(["conform", "--scenario", "list exit", *limit, "--", *command]) == 3
     shown = "".join(capsys.readouterr())
     assert said in shown and "FAILED" not in shown
-    assert processes_below(tmp_path) == []
+    assert survivors(tmp_path) == []
 
 
 def test_a_command_that_does_not_exist(capsys: pytest.CaptureFixture[str]) -> None:

@@ -13,7 +13,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from conformance.languages import processes_below
+from conformance.languages import processes_below, survivors
 from lychgate_tools.cli import main
 
 BROKEN = "conformance.small_stores:DeletesFirst"
@@ -108,4 +108,4 @@ def test_an_interrupted_run_leaves_nothing_behind(number: signal.Signals, tmp_pa
         process.send_signal(number)
         said = process.communicate()[1]
     assert process.returncode == 130 and b"Traceback" not in said, said
-    assert list(stores.iterdir()) == [] and processes_below(tmp_path) == []
+    assert list(stores.iterdir()) == [] and survivors(tmp_path) == []

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+from functools import partial
 from typing import Any
 
 import pytest
@@ -117,6 +118,10 @@ def test_a_declared_guarantee_without_a_run_is_not_tested(kind: str) -> None:
     assert report.exit_code == 2 and "uses_path" in as_text(report)
 
 
+racing = partial(pytest.param, marks=pytest.mark.timed)
+"""These bugs show only if two callers really overlap, which a busy machine may prevent."""
+
+
 @pytest.mark.parametrize(
     ("store", "kind", "scenario", "found"),
     [
@@ -127,8 +132,8 @@ def test_a_declared_guarantee_without_a_run_is_not_tested(kind: str) -> None:
         (stores.Untidy, "space", "space", "space size wrong-result"),
         (stores.Untidy, "files", "file-names", "files names wrong-result"),
         (stores.Untidy, "files", "file-modes", "files modes wrong-result"),
-        (stores.OneTemporaryFile, "threads", "threads", "threads add_task raises"),
-        (stores.OneTemporaryFile, "fork", "fork-both-work", "fork add_task raises"),
+        racing(stores.OneTemporaryFile, "threads", "threads", "threads add_task raises"),
+        racing(stores.OneTemporaryFile, "fork", "fork-both-work", "fork add_task raises"),
     ],
 )
 def test_the_signature_of_a_bug(store: Any, kind: str, scenario: str, found: str) -> None:

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from conformance.languages import processes_below
+from conformance.languages import survivors
 from conformance.test_pytest_plugin import run_pytest
 from examples.third_party import servers
 from lychgate_conformance.powercut.strace import strace_path
@@ -58,7 +58,7 @@ def test_a_server_that_misbehaves_gets_a_message_and_nothing_stays(
     words = ["conform", "disk", "--scenario", "list", "--call-limit", "0.34", "--server", command]
     assert main(words) == 3
     assert said in capsys.readouterr().err
-    assert processes_below(tmp_path) == []
+    assert survivors(tmp_path) == []
 
 
 @pytest.mark.timed
@@ -74,7 +74,7 @@ def test_the_server_ends_when_the_suite_is_interrupted(
             assert suite.poll() is None
             time.sleep(0.01)
         suite.send_signal(signal.SIGINT)
-    assert suite.returncode == 130 and processes_below(tmp_path) == []
+    assert suite.returncode == 130 and survivors(tmp_path) == []
     assert not Path(started.read_text().strip()).exists()
 
 
@@ -141,10 +141,7 @@ def test_the_set_up_of_a_server_leaves_no_child(
     server = ["--server", listening(""), "--server-setup", shlex.join(["sh", "-c", setup])]
     assert main(["conform", "disk", "--call-limit", "0.34", *server]) == 3
     assert said in capsys.readouterr().err
-    deadline = time.monotonic() + 30
-    while processes_below(tmp_path):  # A killed process takes a moment to disappear.
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
+    assert survivors(tmp_path) == []
 
 
 def test_a_backend_that_does_not_exist_is_not_blamed_on_the_server(

@@ -58,7 +58,7 @@ def test_a_closed_loop_ends_the_worker_and_costs_no_attempt(has_begun: bool) -> 
     """The loop is closed without cancelling its tasks, before or during their runs (U7)."""
     tasks, memory, loop = Registry(), Memory(), asyncio.new_event_loop()
     loop.set_exception_handler(lambda *_: None)
-    begun = asyncio.Event()
+    begun, earlier_threads = asyncio.Event(), set(threading.enumerate())
 
     @tasks.task(max_retries=0)
     async def work() -> None:
@@ -82,6 +82,9 @@ def test_a_closed_loop_ends_the_worker_and_costs_no_attempt(has_begun: bool) -> 
     jobs: list[Any] = [job for _, job, _ in memory.pending_tasks()]
     assert [job["attempts"] for job in jobs] == [0] * 20
     assert not any(row.claim or row.was_interrupted for row in memory.rows.values())
+    for thread in set(threading.enumerate()) - earlier_threads:
+        if not thread.name.startswith("lychgate_"):  # The threads of the pool stay.
+            thread.join(PATIENCE_S)  # Until it ends, it refers to the tasks of the loop.
     del run
     gc.collect()  # The complaints must not reach another test.
 

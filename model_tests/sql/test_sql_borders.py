@@ -64,6 +64,7 @@ def test_waiting_for_a_lock_moves_no_due_time(sqlite_url: str, is_within: bool) 
 
 
 @pytest.mark.slow
+@pytest.mark.timed
 def test_much_work_is_not_taken_for_a_silent_server(postgres: SqlServer) -> None:
     """Each row takes a millisecond, so all of them take longer than the deadline of a second."""
     assert main(["sql", "apply", url := postgres.new_schema()]) == 0

@@ -18,6 +18,7 @@ import pytest
 from dev.litmus import jobs
 from dev.litmus.filesystems import FILE_SYSTEMS, FileSystem
 from dev.litmus.judge import Judge
+from lychgate_conformance import procfs
 from lychgate_tools.litmus.programs import LITMUS
 from lychgate_tools.ui import ExitCode
 
@@ -56,17 +57,14 @@ def loops_on(place: str) -> list[str]:
     return [path for path in found if place in path]
 
 
-def processes_of(session: int) -> list[str]:
+def processes_of(session: int) -> list[int]:
     """Return the ids of the running processes of a session."""
-    found = []
-    for stat in Path("/proc").glob("[0-9]*/stat"):
-        try:
-            fields = stat.read_text().rpartition(")")[2].split()
-        except OSError:  # The process has ended meanwhile.
-            continue
-        if fields[0] != "Z" and int(fields[3]) == session:
-            found.append(stat.parent.name)
-    return found
+    return [pid for pid, it in fields_of_stat() if it[0] != b"Z" and int(it[3]) == session]
+
+
+def fields_of_stat() -> list[tuple[int, list[bytes]]]:
+    """Return the id of each process, with its state, parent, group and session."""
+    return [(pid, it.rpartition(b")")[2].split()) for pid, it in procfs.of_every_process("stat")]
 
 
 @pytest.mark.parametrize("system", possible)
@@ -143,15 +141,9 @@ def test_nothing_is_left_when_the_driver_is_killed(
 
 def drivers_of(parent: int) -> list[int]:
     """Return the ids of the drivers that this process has started."""
-    found = []
-    for stat in Path("/proc").glob("[0-9]*/stat"):
-        try:
-            is_child = int(stat.read_text().rpartition(")")[2].split()[1]) == parent
-            if is_child and b"litmus.driver" in (stat.parent / "cmdline").read_bytes():
-                found.append(int(stat.parent.name))
-        except OSError:  # The process has ended meanwhile.
-            continue
-    return found
+    children = {pid for pid, it in fields_of_stat() if int(it[1]) == parent}
+    commands = procfs.of_every_process("cmdline")
+    return [pid for pid, it in commands if pid in children and b"litmus.driver" in it]
 
 
 def until(holds: object) -> None:

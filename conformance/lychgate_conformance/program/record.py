@@ -24,6 +24,7 @@ from fnmatch import fnmatchcase
 from functools import cached_property
 from pathlib import Path, PurePosixPath
 
+from lychgate_conformance import procfs
 from lychgate_conformance.capabilities import SHARED_MEMORY
 from lychgate_conformance.errors import NotTested
 from lychgate_conformance.powercut import strace
@@ -229,10 +230,10 @@ def _read_terminal(fd: int) -> bytes:
 def _end_traced(process: subprocess.Popen[bytes]) -> None:
     """End every traced process, daemons included. strace ignores SIGTERM while one is alive."""
     for number in (signal.SIGTERM, signal.SIGKILL):
-        for status in Path("/proc").glob("[0-9]*/status"):
-            with suppress(OSError):
-                if f"\nTracerPid:\t{process.pid}\n".encode() in status.read_bytes():
-                    os.kill(int(status.parent.name), number)
+        for pid, status in procfs.of_every_process("status"):
+            if f"\nTracerPid:\t{process.pid}\n".encode() in status:
+                with suppress(OSError):
+                    os.kill(pid, number)
         with suppress(subprocess.TimeoutExpired):
             process.wait(2)
             return

@@ -75,13 +75,13 @@ class Exploration:
         return shown
 
     def go(self, deadline: float) -> bool:
-        """Try choices until the deadline, and return True if none is left.
+        """Try choices until the deadline, but at least one. Return True if none is left.
 
         The device must hold the files with which the program starts.
         """
         self._machine.device.ask(BlockServer.under, self._first, self._watched)
         for choice in self._left:
-            if not self._try(*choice, time.monotonic() <= deadline):
+            if not self._try(*choice, not self._seen or time.monotonic() <= deadline):
                 self._left = chain([choice], self._left)
                 return False
         return True
