@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from conformance.languages import processes_below
+from conformance.languages import survivors
 from dev import main_job
 from dev.cli import main as dev
 from dev.main_job import JobPart, PartOutcome
@@ -38,9 +38,16 @@ def test_every_part_is_a_valid_command_line(part: JobPart) -> None:
     "part", [part for part in PARTS if part.command[1] == "check"], ids=lambda part: part.report
 )
 def test_every_part_with_tlc_selects_models(
-    part: JobPart, capsys: pytest.CaptureFixture[str]
+    part: JobPart,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
 ) -> None:
-    """A class of models can parse and still be empty."""
+    """The part selects our own models, even if the current directory has another specification."""
+    (tmp_path / "spec").mkdir()
+    (tmp_path / "spec" / "Other.tla").write_text("---- MODULE Other ----\n====\n")
+    (tmp_path / "spec" / "Other.cfg").write_text("\\* This model holds.\n")
+    monkeypatch.chdir(tmp_path)
     assert main([*part.command[1:], "--list"]) == ExitCode.OK
     assert "Wal" in capsys.readouterr().out
 
@@ -99,7 +106,8 @@ def test_a_summary_counts_only_what_went_as_expected() -> None:
         {"problems": [], "expect": "violates Kept"},
         {"problems": [], "expect": "violates Told"},
     ]
-    report = {"models": models, "dead_actions": [], "tlc": "TLC 2.19", "spec": "/my/spec"}
+    report = {"models": models, "tlc": "TLC 2.19", "spec": "/my/spec"}
+    report |= {"dead_actions": [], "dead_clauses": []}
     said = main_job.summarise(report)
     assert said.startswith("1 model held, and 2 broken designs") and "TLC 2.19 in /my/spec" in said
     models[0]["problems"] = ["it violates an invariant"]
@@ -135,20 +143,26 @@ def test_a_run_whose_parts_crash_ends_with_a_page_that_has_checked_nothing(
     assert html.count("? not checked") == 18 and "No module named no_such_module" in html
 
 
-@pytest.mark.parametrize(("printed", "code"), [("3 passed", 0), ("1 failed, 2 passed", 1)])
+@pytest.mark.parametrize(
+    ("printed", "its_code", "code"),
+    [("3 passed", 0, 0), ("1 failed, 2 passed", 1, 1), ("2 passed, 1 skipped", 0, 2)],
+)
 def test_one_part_runs_alone_and_names_the_others(
     printed: str,
+    its_code: int,
     code: int,
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    tests = ("sh", "-c", f"echo '{printed} in 0.5s'; exit {code}")
+    tests = ("sh", "-c", f"echo '== pytest'; echo '{printed} in 0.5s'; exit {its_code}")
     monkeypatch.setattr(main_job, "_PROGRAMS", {"./test": tests})
     assert dev(["run", "--report", str(tmp_path), "--part", "tests"]) == code
     out, err = capsys.readouterr()
     assert err.startswith("This run takes about")
     assert f"the tests: {printed}" in out
+    assert ("the last stage was: pytest" in out) == bool(its_code)
+    assert (str(tmp_path / "tests.txt") in out) == bool(code)
     assert "Left out: the other parts (check, machine, disk," in " ".join(out.split())
 
 
@@ -170,5 +184,5 @@ def test_ctrl_c_ends_the_run_and_all_that_it_has_started(tmp_path: Path) -> None
     _, err = job.communicate(timeout=120)
     assert (job.returncode, err.splitlines()[-1]) == (130, b"./dev: interrupted")
     assert b"Traceback" not in err
-    assert processes_below(tmp_path) == []
+    assert survivors(tmp_path) == []
     assert not (reports / "index.html").exists()

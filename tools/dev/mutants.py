@@ -53,11 +53,15 @@ def run(args: argparse.Namespace) -> int:
             results.append(result)
             progress.update(len(results), result.name)
     counts = Counter(it.verdict for it in results)
+    left_out = [] if args.names else sorted(catalogue().keys() - noted.keys())
     if args.json:
-        print_json({"counts": counts, "mutants": [it._asdict() for it in sorted(results)]})
+        mutants = [it._asdict() for it in sorted(results)]
+        print_json({"counts": counts, "mutants": mutants, "left_out": left_out})
     else:
         print(table(("mutant", "verdict", "kind, scenario and effect"), sorted(results)))
         print(f"\nThe suite has caught {counts[CAUGHT]} of {len(results)} mutants.")
+        if left_out:
+            print(f"Left out: {len(left_out)} mutants for which no note names a scenario.")
     if counts[MISSED]:
         return ExitCode.SHORT
     return ExitCode.INCONCLUSIVE if counts[NOT_TRIED] else ExitCode.OK

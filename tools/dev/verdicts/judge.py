@@ -65,14 +65,14 @@ class Row(NamedTuple):
 
 
 class Reports(NamedTuple):
-    """The reports of the three checks. A check that has ended without a report has None."""
+    """The reports of the three checks. A check that has crashed or did not run has None."""
 
     tlc: Report | None
     machine: Report | None
     suite: Report | None
 
 
-_NO_REPORT = Verdict([Finding(Status.NOT_CHECKED, "This check ended without a report.")])
+_NO_REPORT = Verdict([Finding(Status.NOT_CHECKED, "This run has no report of this check.")])
 
 
 def rows(reports: Reports) -> list[Row]:
