@@ -75,7 +75,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         choices=VERDICT_MODELS,
         default=PORTABLE.name,
         help="try only what a power cut may do on this file system "
-        "(default: everything that POSIX allows)",
+        "(default: nearly everything that POSIX allows)",
     )
     parser.add_argument(
         "--stays",

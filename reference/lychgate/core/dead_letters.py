@@ -1,7 +1,8 @@
 """The dead-letter store is one file of lines that all workers share.
 
 `add` repairs the tail of the file and appends. `remove` copies the lines that stay to a temporary
-file, and renames that over the live file. Specification: DeadLetter.tla, sections 2 to 4.
+file, and renames that over the live file. Specification: DeadLetter.tla, from TAIL REPAIR
+to COMPACTION BY RENAME.
 `prepare`, `add` and `remove` are its programs Open, Add and Remove, from Lock to Unlock.
 
 This is the design of the dead-task store of the Ruby framework Rage, with one addition. If a worker

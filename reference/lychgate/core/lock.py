@@ -1,4 +1,4 @@
-"""The lock of the dead letters, and its dirty flag. Specification: DeadLetter.tla, section 1.
+"""The lock of the dead letters, and its dirty flag. Specification: DeadLetter.tla, THE LOCK.
 
 `flock` belongs to an inode, and not to a path. Compaction replaces the inode of the dead-letter
 file, so the lock is on a separate file that we never rename or delete. Each call opens that file

@@ -61,7 +61,7 @@ class _Caller:
 
 
 class Sql:
-    """Stores waiting tasks and dead tasks durably in SQLite, PostgreSQL, MariaDB or MySQL.
+    """Stores waiting tasks and dead tasks durably in SQLite, PostgreSQL or MariaDB.
 
     url                 is sqlite:///path, postgresql://… or mariadb://…
     batch_size          limits the tasks that one call of `pending_tasks` claims.

@@ -1,6 +1,6 @@
-"""Connects to MariaDB 10.6 and MySQL 8 through PyMySQL, which is the optional extra `mariadb`.
+"""Connects to MariaDB 10.6 or newer through PyMySQL, which is the optional extra `mariadb`.
 
-    mariadb://user:password@host:3306/database     mysql:// works too.
+    mariadb://user:password@host:3306/database     mysql:// means the same.
     mariadb://user@localhost/database?unix_socket=/run/mysqld/mysqld.sock
     mariadb://host/database?read_default_file=/home/me/.my.cnf      That file has the password.
 
@@ -83,7 +83,7 @@ class _Client(_Inner):
 
 
 class MariadbConnection:
-    """This is one session with MariaDB or MySQL."""
+    """This is one session with MariaDB."""
 
     def __init__(self, inner: pymysql.Connection[Any], deadline: float) -> None:
         self._inner = inner
@@ -129,7 +129,7 @@ class MariadbConnection:
 
 
 class Mariadb:
-    """Connects to one database of MariaDB or MySQL."""
+    """Connects to one database of MariaDB."""
 
     name = "mariadb"
     words = Words(

@@ -28,15 +28,17 @@ judged by its own documentation. A result in **bold** contradicts that documenta
 promised* means that the documentation makes no promise about this event.
 """
 _READING = f"""- Each store ran one scenario, `{SCENARIO}`. It opens a new store, adds the tasks `a`
-  and `b`, adds `a` as a dead task, and removes the task `a`. "Passed" means that these runs found
-  nothing. It is not a proof, and the whole suite tries much more.
-- For a server, it is the server that is killed.
+  and `b`, adds `a` as a dead task, and removes the task `a`. After each crash, the suite adds a
+  task `r`. "Passed" means that these runs found nothing. It is not a proof, and the whole suite
+  tries much more.
+- For a server, it is the server that is killed, and the table gives the server's version. So a
+  finding about our backend on PostgreSQL may be about the files of PostgreSQL itself.
 - The suite calls each package through an
   [adapter](../conformance/examples/third_party/__init__.py),
   which may have bugs too. To add your package, submit its adapter.
 - A power cut *may* leave what is shown, because the [file-system model](crash-handbook.md)
-  `portable` allows all that POSIX does. A store that fails is tried again under the model of ext4,
-  and "not seen on ext4" means that it has passed that run.
+  `portable` allows nearly all that POSIX does. A store that fails is tried again under the model of
+  ext4, and "not seen on ext4" means that it has passed that run.
 - "After a kill or a failed call" means that the power cut alone has done no harm. For example,
   SQLite goes on after a failed fsync of its directory.
 - No package documents what happens when a system call fails. If a package promises durable writes,
@@ -138,14 +140,21 @@ def _is_promised(store: Measured, kind: str) -> bool:
     return bool(declared.get("survives_host_crash"))
 
 
+def _needs_more(kind: str, outcome: Outcome) -> bool:
+    """Tell whether a power cut did harm only after another interruption.
+
+    The first run has no other interruption, and the first failure ends the measurement.
+    """
+    return kind == "power-cut" and outcome.runs > 1
+
+
 def _cell(store: Measured, kind: str) -> str:
     """Return the result of one store and kind of interruption, with a link to its finding."""
     outcome, is_promised = store.outcomes[kind], _is_promised(store, kind)
     if bug := outcome.bug:
         anchor = re.sub(r"[^\w\- ]", "", _peer(store).name.lower()).replace(" ", "-")
         link = f"[{_EFFECTS.get(bug.effect, bug.effect)}](#{anchor})"
-        # The first run has no other interruption, and the first failure ends the measurement.
-        link += " after a kill or a failed call" if kind == "power-cut" and outcome.runs > 1 else ""
+        link += " after a kill or a failed call" if _needs_more(kind, outcome) else ""
         link += ", not seen on ext4" if kind == "power-cut" and bug.model != "ext4" else ""
         is_broken = is_promised and bug.effect not in _peer(store).allows
         return f"**{link}**" if is_broken else f"{link} (not promised)"
@@ -161,6 +170,7 @@ def _findings(store: Measured) -> Iterator[str]:
         outcome = store.outcomes[kind]
         if bug := outcome.bug:
             text = f"{sentence(bug.text.rstrip('.'))} {bug.cause}".strip()
+            heading += " after a kill or a failed call" if _needs_more(kind, outcome) else ""
             yield (
                 f"- **{heading.capitalize()}**, version {store.version}, {_setting(store)}. "
                 f"{html.escape(text, quote=False).replace('*', '&#42;')}<br>`{outcome.command}`"

@@ -92,7 +92,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         choices=VERDICT_MODELS,
         default=PORTABLE.name,
         help="try only what a power cut may do on this file system "
-        "(default: everything that POSIX allows)",
+        "(default: nearly everything that POSIX allows)",
     )
     add("--known", metavar="FILE", help="these failures do not fail the run; one on each line")
     add("--fail-fast", action="store_true", help="stop at the first failure")

@@ -59,7 +59,7 @@ _DEATHS = ("KillInWrite", "Kill", "PowerCut")
 _VIOLATIONS = {
     "TypeOK": "A variable has a value that the module does not allow.",
     "OneAtATime": "Two callers now work on the file at the same time.",
-    "NoLoss": "Task {lost} has left the WAL, but a power cut may leave a file without its record.",
+    "NoLoss": "Task {lost} has left the WAL, but it has no durable record.",
     "RemovalStays": "The removal is about to return, although its record may still be there.",
     "TasksAreKept": "A task is now neither in a WAL nor a durable record, and nobody removed it.",
     "RemovedStaysAway": "A record that was gone for good is back, although nobody added it.",
