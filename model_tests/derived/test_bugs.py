@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import gc
 import logging
-from concurrent.futures import ProcessPoolExecutor
-from multiprocessing import get_context
+import os
+import subprocess
+import sys
 
 import pytest
 
@@ -37,20 +39,19 @@ def test_the_specification_rejects_a_story_with_a_bug(bug: Mutant) -> None:
         sweep(story, storage, times=1000)
 
 
-def shrunk_steps(name: str) -> list[str]:
-    """Return the steps to which Hypothesis shrinks the failure that a bug of the queue causes."""
-    bug = catalogue()[name]
+def shrink_a_failure() -> None:
+    """This bug needs no fault and no special schedule, so the shrunk example has neither."""
+    logging.disable()  # The fixture `quiet` explains these two lines.
+    gc.disable()
+    bug = catalogue()["delay-is-ignored"]
     with planted(bug), pytest.raises(Rejected, match=bug.notes["finds"]) as failure:
         search("plain", examples=500, repeatable=True)
-    return [note for note in failure.value.__notes__ if note.startswith("state.")]
+    steps = [note for note in failure.value.__notes__ if note.startswith("state.")]
+    assert len(steps) <= 5 and not any("Trap(" in step for step in steps), steps
 
 
 def test_hypothesis_shrinks_a_failure_of_the_queue_to_a_few_steps() -> None:
-    """This bug needs no fault and no special schedule, so the shrunk example has neither.
-
-    Hypothesis also draws the constants of every module that has been imported. The search runs in a
-    new process, so that it does not depend on which tests have run before.
-    """
-    with ProcessPoolExecutor(1, get_context("spawn"), initializer=logging.disable) as process:
-        steps = process.submit(shrunk_steps, "delay-is-ignored").result()
-    assert len(steps) <= 5 and not any("Trap(" in step for step in steps), steps
+    """Use a new process, because Hypothesis draws constants from what earlier tests imported."""
+    program = "from derived.test_bugs import shrink_a_failure; shrink_a_failure()"
+    environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}
+    subprocess.run([sys.executable, "-c", program], env=environment, check=True)

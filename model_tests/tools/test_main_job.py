@@ -145,7 +145,12 @@ def test_a_run_whose_parts_crash_ends_with_a_page_that_has_checked_nothing(
 
 @pytest.mark.parametrize(
     ("printed", "its_code", "code"),
-    [("3 passed", 0, 0), ("1 failed, 2 passed", 1, 1), ("2 passed, 1 skipped", 0, 2)],
+    [
+        ("3 passed", 0, 0),
+        ("1 failed, 2 passed", 1, 1),
+        ("3 passed", 1, 1),
+        ("2 passed, 1 skipped", 0, 2),
+    ],
 )
 def test_one_part_runs_alone_and_names_the_others(
     printed: str,
@@ -155,13 +160,13 @@ def test_one_part_runs_alone_and_names_the_others(
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    tests = ("sh", "-c", f"echo '== pytest'; echo '{printed} in 0.5s'; exit {its_code}")
+    tests = ("sh", "-c", f"echo '{printed} in 0.5s'; exit {its_code}")
     monkeypatch.setattr(main_job, "_PROGRAMS", {"./test": tests})
     assert dev(["run", "--report", str(tmp_path), "--part", "tests"]) == code
     out, err = capsys.readouterr()
     assert err.startswith("This run takes about")
     assert f"the tests: {printed}" in out
-    assert ("the last stage was: pytest" in out) == bool(its_code)
+    assert ("failed" in out) == bool(its_code)
     assert (str(tmp_path / "tests.txt") in out) == bool(code)
     assert "Left out: the other parts (check, machine, disk," in " ".join(out.split())
 

@@ -75,8 +75,9 @@ class Exploration:
         return shown
 
     def go(self, deadline: float) -> bool:
-        """Try choices until the deadline, but at least one. Return True if none is left.
+        """Try choices until the deadline, and return True if none is left.
 
+        The very first choice is tried even after the deadline, so that no program has no result.
         The device must hold the files with which the program starts.
         """
         self._machine.device.ask(BlockServer.under, self._first, self._watched)
