@@ -80,7 +80,7 @@ def _shrunk(
             while end > 0 and most > 0:
                 words: Words = getattr(scenario, part)
                 left = words[: max(0, end - size)] + words[end:]
-                shorter = replace(scenario, **{part: left})  # type: ignore[arg-type]
+                shorter = replace(scenario, **{part: left})  # type: ignore[arg-type]  # The field varies.
                 if left or part != "during":
                     most -= 1
                     if (found := again(shorter)) is not None:

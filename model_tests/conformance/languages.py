@@ -54,6 +54,15 @@ def _compiled(compiler: str, place: Path) -> Path:
     return program
 
 
+def fields_of_stat() -> list[tuple[int, list[bytes]]]:
+    """Return the id of each process, with its state, parent, group and session."""
+    return [(pid, it.rpartition(b")")[2].split()) for pid, it in procfs.of_every_process("stat")]
+
+
+def children_of(parent: int) -> list[int]:
+    return [pid for pid, it in fields_of_stat() if int(it[1]) == parent]
+
+
 def processes_below(path: Path) -> list[int]:
     """Return the ids of the processes whose environment variable MARK names this directory."""
     mark = f"MARK={path}".encode()

@@ -112,7 +112,7 @@ class LiesAboutErrors(Folder):
 
 
 class LacksAnArgument(Folder):
-    def remove_task(self) -> None:  # type: ignore[override]
+    def remove_task(self) -> None:  # type: ignore[override]  # This is the bug.
         """Python says that an argument is unexpected, which does not mean that a task is lost."""
 
 

@@ -15,6 +15,7 @@ from pathlib import Path
 
 import pytest
 
+from conformance.languages import children_of, fields_of_stat
 from dev.litmus import jobs
 from dev.litmus.filesystems import FILE_SYSTEMS, FileSystem
 from dev.litmus.judge import Judge
@@ -60,11 +61,6 @@ def loops_on(place: str) -> list[str]:
 def processes_of(session: int) -> list[int]:
     """Return the ids of the running processes of a session."""
     return [pid for pid, it in fields_of_stat() if it[0] != b"Z" and int(it[3]) == session]
-
-
-def fields_of_stat() -> list[tuple[int, list[bytes]]]:
-    """Return the id of each process, with its state, parent, group and session."""
-    return [(pid, it.rpartition(b")")[2].split()) for pid, it in procfs.of_every_process("stat")]
 
 
 @pytest.mark.parametrize("system", possible)
@@ -141,7 +137,7 @@ def test_nothing_is_left_when_the_driver_is_killed(
 
 def drivers_of(parent: int) -> list[int]:
     """Return the ids of the drivers that this process has started."""
-    children = {pid for pid, it in fields_of_stat() if int(it[1]) == parent}
+    children = children_of(parent)
     commands = procfs.of_every_process("cmdline")
     return [pid for pid, it in commands if pid in children and b"litmus.driver" in it]
 

@@ -111,7 +111,7 @@ def _serve_and_exit(adapter: Adapter) -> None:
     A store may rely on each of these steps to write what it keeps in memory.
     """
     serve(adapter)
-    threading._shutdown()  # type: ignore[attr-defined]
+    threading._shutdown()  # type: ignore[attr-defined]  # The stubs omit this private name.
     atexit._run_exitfuncs()
     adapter.stores.clear()
     gc.collect()
