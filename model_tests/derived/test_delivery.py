@@ -1,4 +1,4 @@
-"""Check the delivery queue's files against spec/file-system/Delivery.tla, one step at a time.
+"""Check the delivery queue's files against spec/delivery/Delivery.tla, one step at a time.
 
 Each rule lets `DeliveryQueue` make one system call. The call, its file and its bytes must be those
 of the specification. After a power cut, the specification says which cells survive, and the test

@@ -19,7 +19,7 @@ pytestmark = pytest.mark.slow
 
 
 def _tlc_says(module: str, folder: Path) -> str:
-    shutil.copy(ROOT / "spec" / "file-system" / "FileSystem.tla", folder)
+    shutil.copy(ROOT / "spec" / "FileSystem.tla", folder)
     (folder / "Log.tla").write_text(module, "utf-8")
     (folder / "Log.cfg").write_text(CONFIGURATION, "utf-8")
     tools, words = toolchain.find(), ["tlc2.TLC", "Log.tla"]

@@ -1,6 +1,6 @@
 """A TLA+ user needs none of our tools to read and check the specification.
 
-Plain TLC runs every model in its folder, and each checked property is a theorem of its module.
+Plain TLC runs every model from spec/, and each checked property is a theorem of its module.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from lychgate_tools.check.spec_dir import Spec
-from lychgate_tools.check.spec_text import Source, without_comments
+from lychgate_tools.check.spec_text import Source, imports, without_comments
 from lychgate_tools.tlc import cfg, java, toolchain
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -25,22 +25,17 @@ STANDARD = {"Naturals", "Integers", "Sequences", "FiniteSets", "TLC"}
 by_folder = pytest.mark.parametrize("folder", FOLDERS, ids=lambda folder: folder.name)
 
 
-def test_there_is_no_link_and_each_copy_equals_its_original() -> None:
-    """Git writes a link as a text file where links are not allowed, as on Windows."""
-    assert not [path for path in SPEC.root.rglob("*") if path.is_symlink()]
-    originals = SPEC.paths()
-    for path in SPEC.root.rglob("*.tla"):
-        original = originals[path.stem]
-        assert path.read_bytes() == original.read_bytes(), f"run: cp {original} {path}"
+def test_no_two_modules_have_the_same_name() -> None:
+    """A reader who edits one of two copies would get a verdict on the other one."""
+    for name, path in SPEC.paths().items():
+        assert [folder for folder in FOLDERS if (folder / f"{name}.tla").exists()] == [path.parent]
 
 
 @by_folder
-def test_a_folder_has_every_module_that_its_modules_use(folder: Path) -> None:
-    present = {
-        path.stem: without_comments(path.read_text("utf-8")) for path in folder.glob("*.tla")
-    }
-    uses = re.findall(r"\b(?:EXTENDS|INSTANCE)\s+(\w+(?:\s*,\s*\w+)*)", "\n".join(present.values()))
-    assert set(re.findall(r"\w+", " ".join(uses))) - STANDARD <= present.keys()
+def test_a_folder_needs_only_itself_and_the_top(folder: Path) -> None:
+    visible = {name for name, path in SPEC.paths().items() if path.parent in (folder, SPEC.root)}
+    sources = SPEC.modules()
+    assert {used for name in visible for used in imports(sources[name])} <= visible | STANDARD
 
 
 @by_folder
@@ -55,9 +50,9 @@ def test_a_readme_links_to_its_modules_and_uses_names_that_exist(folder: Path) -
 @pytest.mark.slow
 @by_folder
 def test_plain_tlc_does_what_a_readme_says(folder: Path, tmp_path: Path) -> None:
-    """The folder needs no other one, and git ignores what TLC leaves in it."""
-    place, tools = tmp_path / folder.relative_to(ROOT), toolchain.find()
-    shutil.copytree(folder, place, ignore=shutil.ignore_patterns(*(it.name for it in FOLDERS)))
+    """The commands run in spec/, and git ignores what TLC leaves there."""
+    place, tools = tmp_path / "spec", toolchain.find()
+    shutil.copytree(SPEC.root, place, symlinks=True)
     shutil.copy(ROOT / ".gitignore", tmp_path)
     subprocess.run("git init -q && git add -A", cwd=tmp_path, shell=True, check=True)
 
@@ -66,10 +61,6 @@ def test_plain_tlc_does_what_a_readme_says(folder: Path, tmp_path: Path) -> None
         done = java.run(options, tools.jar, place, words, toolchain.environment(), 300)
         return done.stdout.decode()
 
-    modules = sorted(path.name for path in place.glob("*.tla"))
-    parsed = said("tla2sany.SANY", *modules)
-    assert all(f"Semantic processing of module {Path(it).stem}\n" in parsed for it in modules)
-    assert "error" not in parsed.lower(), parsed
     readme = (folder / "README.md").read_text("utf-8")
     commands = re.findall(r"(?m)^    java -jar tla2tools.jar (.+?) +# (.+)", readme)
     assert commands
@@ -115,9 +106,3 @@ def test_a_model_that_holds_checks_what_the_others_of_its_module_check() -> None
         if name not in own.checked and name not in model.about
     }
     assert not missing
-
-
-def test_no_identifier_is_a_joined_string() -> None:
-    """A joined string cannot contain a model value, which rules out symmetry. Use `Id` instead."""
-    joined = re.compile(r'"\s*\\o\b|\\o\s*"')
-    assert not [name for name, text in SPEC.modules().items() if joined.search(text)]

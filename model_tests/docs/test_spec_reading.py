@@ -43,7 +43,6 @@ def _readers_of_history(root: str, steps: str) -> set[str]:
 @pytest.mark.parametrize(
     ("root", "steps", "outsiders"),
     [
-        ("DeadTasks", "DeadNext", set()),
         ("Delivery", "Next", {"Foreign", "DeleteSegment"}),
         ("DeliverySpec", "Next", set()),
         ("Queue", "Next", set()),

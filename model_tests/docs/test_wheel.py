@@ -41,12 +41,9 @@ def test_three_packages_and_nothing_else(wheel: Path) -> None:
     suite = {name for name in names if name.startswith("lychgate_conformance/")}
     assert {it.rpartition(".")[2] for it in suite}.isdisjoint({"c", "mjs", "rb"})
     assert "lychgate_conformance/docs/protocol.md" in suite
-    spec = {
-        str(path.relative_to(ROOT / "spec"))
-        for pattern in ("*.tla", "*.cfg", "*.toml")
-        for path in (ROOT / "spec").rglob(pattern)
-    }
-    assert {name.removeprefix("lychgate_tools/_spec/") for name in shipped} >= spec
+    spec = Spec(ROOT / "spec")
+    for path in (*spec.paths().values(), *spec.configs().values()):
+        assert f"lychgate_tools/_spec/{path.relative_to(spec.root)}" in shipped
 
 
 def test_the_wheel_works_away_from_the_checkout(wheel: Path, tmp_path: Path) -> None:

@@ -60,9 +60,14 @@ def test_a_single_file_is_not_passed_over(
 
 def test_the_files_of_other_programs_are_not_models(copy: Path) -> None:
     (copy / "setup.cfg").write_text("[metadata]\n")
-    shutil.copytree(copy / "wal", copy / "venv" / "lib" / "wal")
-    (copy / "venv" / "pyvenv.cfg").touch()
+    for folder in ("venv/lib/wal", "Wal.toolbox", "wal/Wal.toolbox/Model_1", ".history"):
+        shutil.copytree(own_spec().root / "wal", copy / folder, dirs_exist_ok=True)
+    for name in ("DeadLetter_TTrace_1.tla", "DeadLetter_TTrace_1.cfg", "._DeadLetter.tla"):
+        (copy / name).write_bytes(b"\xff")
+    (copy / ".#DeadLetter.tla").symlink_to("the lock of an editor")
     assert Spec(copy).configs().keys() == own_spec().configs().keys()
+    assert Spec(copy).modules() == own_spec().modules()
+    assert list(Spec(copy).model("DeadLetter").modules()) == ["DeadLetter"]
 
 
 def test_the_first_comment_describes_the_model(tmp_path: Path) -> None:

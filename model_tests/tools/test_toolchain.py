@@ -183,7 +183,7 @@ def test_the_fallback_is_explained_and_remembered(
     behaviour: str,
     reason: str,
 ) -> None:
-    """We try the release again only after the user has deleted the file that the message names."""
+    """We try the release again after the user has deleted the file that the message names."""
     server.behaviour = behaviour
     _java(tmp_path / "bin" / "java", "17.0.15")
     monkeypatch.setattr(toolchain, "_pip", _wheel(b"the old"))
@@ -197,6 +197,20 @@ def test_the_fallback_is_explained_and_remembered(
     assert toolchain.find_jar() == tools.jar and server.requests == 1
     Path(said.rpartition("delete ")[2].strip()).unlink()
     assert toolchain.find_jar().read_bytes() == b"the release"
+
+
+def test_the_release_is_tried_again_on_a_later_day(
+    server: ReleaseServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(toolchain, "_pip", _wheel(b"the old"))
+    days = [("breaks off", b"the old"), ("breaks off", b"the old"), ("serves", b"the release")]
+    for day, (behaviour, jar) in enumerate(days, start=1):
+        server.behaviour = behaviour
+        assert [toolchain.find_jar().read_bytes() for _ in range(2)] == [jar, jar]
+        assert server.requests == day
+        for file in toolchain.cache_dir().iterdir():
+            yesterday = file.stat().st_mtime - 25 * 60 * 60
+            os.utime(file, (yesterday, yesterday))
 
 
 def test_a_machine_that_was_offline_asks_for_the_release_again(server: ReleaseServer) -> None:

@@ -24,7 +24,6 @@ WithoutFsync     == Omit({"Fsync"})
 WithoutFsyncCopy == Omit({"FsyncCopy"})
 WithoutFsyncDir  == Omit({"FsyncDir"})
 WithoutUnlock    == AddIs(Except(Add, {"Unlock"}))
-WithoutClearFlag == Omit({"ClearFlag"})
 NoFault == FALSE
 NoPowerCut == {live}
 

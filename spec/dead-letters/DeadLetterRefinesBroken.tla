@@ -1,5 +1,4 @@
 ------------------------------- MODULE DeadLetterRefinesBroken -------------------------------
-(* The configurations of this module show that designs of DeadLetterBroken break the        *)
-(* contract of Backend.                                                                     *)
+(* The configuration of this module shows that the original design breaks the contract.     *)
 EXTENDS DeadLetterRefines, DeadLetterBroken
 ==============================================================================================

@@ -16,8 +16,6 @@ TakenWhileStored == \E i \in Ids : i[1] \in Keyed /\ IsStored(i)
 
 \* A task dies when it has crashed often enough, whether or not it ran alone.
 BlameByCount(job) == job.crashes + 1 >= CrashesMax
-\* A suspect does not wait for the runs that are under way.
-AlwaysAlone(s)    == TRUE
 \* No task is ever a suspect, so one that kills its workers does that for ever.
 ForgetCrash(job)  == OutcomeOf("giveBack", job)
 
@@ -29,7 +27,4 @@ MayReviveAgain(i) == i[2] < Revivals /\ rows[i].place = "gone" /\ ~told[i].succe
 
 \* A disk removes a task from its log without having written the dead task.
 SkipAddDead(s) == /\ IsToBury(s) /\ Local(s, [thread[s] EXCEPT !.outcome.kind = "buried"])
-\* A disk removes a dead task before its successor is durable.
-SkipFsync(i) == /\ reviving[i] = "added" /\ reviving' = [reviving EXCEPT ![i] = "durable"]
-                /\ UNCHANGED <<rows, buried, fsynced, lapsed, mode, thread, troubles, History>>
 ==============================================================================================

@@ -95,20 +95,19 @@ Alive(row) == [row EXCEPT !.suspicion = IF @ = "none" THEN "none" ELSE "void"]
 Renewed(row) == [Alive(row) EXCEPT !.age = 0]
 Unclaimed(row) == [row EXCEPT !.slot = NoSlot, !.age = 0, !.suspicion = "none"]
 Interrupted(row) == [Unclaimed(row) EXCEPT !.interrupted = TRUE]
+IsOverdue(row) == row.age = Stale /\ beat[WorkerOf(row.slot)] = Stale
 
 \* SqlBroken replaces each of the following definitions by a design that fails.
 Pinned == open.duplicateOf
 ClaimsToReturn(d, s) == ClaimsOf(d, s)
-RenewedByClaim(row) == Renewed(row)
 PassesFence(row, s, claim) == WorkerOf(row.slot) = WorkerOf(s) /\ row.token = claim.token
-IsOverdue(row) == row.age = Stale /\ beat[WorkerOf(row.slot)] = Stale
 MayInterrupt(row) == row.suspicion = "old"
 AddsSuccessor(t) == t \in db.dead
 
 DoClaim(d, s) ==
   LET due == SelectSeq(d.line, LAMBDA t : d.row[t].slot = NoSlot /\ t \notin Pinned)
   IN  IF ClaimsToReturn(d, s) # {}
-      THEN [d EXCEPT !.row[CHOOSE t \in ClaimsOf(d, s) : TRUE] = RenewedByClaim(@)]
+      THEN [d EXCEPT !.row[CHOOSE t \in ClaimsOf(d, s) : TRUE] = Renewed(@)]
       ELSE IF due = << >> THEN d
       ELSE [d EXCEPT !.row[Head(due)] =
               [@ EXCEPT !.slot = s, !.token = @ + 1, !.hasKey = FALSE]]

@@ -11,12 +11,6 @@ FenceWithoutToken(row, s, claim) == WorkerOf(row.slot) = WorkerOf(s)
 \* A thread that repeats a claim gets a second task, and nobody runs the first.
 NoClaimsToReturn(d, s) == {}
 
-\* A thread that repeats a claim gets one that is about to be interrupted.
-NotRenewed(row) == row
-
-\* The sweep looks only at the heartbeat, and interrupts a claim that has just begun.
-OverdueByHeartbeat(row) == beat[WorkerOf(row.slot)] = Stale
-
 \* After an outage, the first worker that reports back takes the tasks of all others.
 InterruptAtOnce(row) == TRUE
 

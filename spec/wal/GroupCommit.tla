@@ -10,7 +10,7 @@
 (*                                                                         *)
 (* A write or an fsync may fail, a leader may time out, and an interrupt   *)
 (* such as Ctrl-C may end any caller.  What a write does to the files, and *)
-(* what a crash leaves of it, is the subject of DeadTasks and Wal.         *)
+(* what a crash leaves of it, is the subject of DeadLetter and Wal.        *)
 (***************************************************************************)
 EXTENDS Naturals
 

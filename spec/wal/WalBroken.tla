@@ -9,9 +9,6 @@ EXTENDS Wal
 \* Flush: `sync` returns without an fsync.
 FlushNamesOnly == <<"FsyncName">>
 
-\* NewLog: a rewrite does not fsync the name of its new log.
-NewLogNoFsyncName == <<"Create", "Own", "Copy", "FsyncCopy">>
-
 \* Rewrite: the old log is deleted as soon as the copy is written.
 RewriteUnlinkFirst(n) ==
   <<"Create", "Own", "Copy">> \o [k \in 1..n |-> "Unlink"] \o <<"FsyncCopy", "FsyncName">>
@@ -19,11 +16,6 @@ RewriteUnlinkFirst(n) ==
 \* DeleteOld: the deletion of the old files is not made durable.
 DeleteNoFsync(n) == [k \in 1..n |-> "Unlink"]
 
-\* FsyncMerge: the tasks of the orphan were written to the log, but not fsynced.
-SkipFsyncMerge(w) == At(w, "FsyncMerge") /\ UNCHANGED stored /\ Do(w, TakeIn(w))
-
-\* CanLock: a worker does not check that the file which it has locked still has its name.
-CanLockDeleted(f) == \A w \in Workers : f \notin LockedBy(w)
 \* CanLock: a worker closes an old file before it unlinks it, so another one can lock it.
 CanLockClosed(f) ==
   \/ IsOrphan(f)

@@ -175,7 +175,7 @@ class DeadLetters:
     def _open_or_create(self, lock: LockFile) -> int:
         """Open the live file for an append. Create it again if somebody has deleted it.
 
-        DeadLetter.tla assumes that nobody does. The model MCDeadTasksGone covers that case.
+        DeadLetter.tla assumes that nobody does, so only a test covers that case.
         """
         if (live := self._open_live(OpenMode.APPEND)) is not None:
             return live

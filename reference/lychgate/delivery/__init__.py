@@ -6,5 +6,5 @@
     recovery.py    reads and checks a directory, and repairs what a crash has left
     state.py, format.py and limits.py hold the items in memory, their bytes, and their arithmetic
 
-Specification: spec/file-system/Delivery.tla. The comments in CamelCase name its actions.
+Specification: spec/delivery/Delivery.tla. The comments in CamelCase name its actions.
 """

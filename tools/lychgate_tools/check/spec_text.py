@@ -52,16 +52,9 @@ def read_module(source: str) -> Module:
     return Module(definitions, extends, instances)
 
 
-def used_by(modules: Mapping[str, str], root: str) -> list[str]:
-    """Return `root`, and each of these modules that it extends or instantiates, directly or not."""
-    found: list[str] = []
-    todo = [root]
-    while todo:
-        name = todo.pop()
-        if name in modules and name not in found:
-            found.append(name)
-            todo += re.findall(r"\w+", " ".join(_USED.findall(without_comments(modules[name]))))
-    return found
+def imports(source: str) -> list[str]:
+    """Return the names of the modules that a module extends or instantiates."""
+    return re.findall(r"\w+", " ".join(_USED.findall(without_comments(source))))
 
 
 class Source:

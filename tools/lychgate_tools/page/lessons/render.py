@@ -22,6 +22,8 @@ SCRIPT = draw.SCRIPT + Path(__file__).with_name("lesson.js").read_text(encoding=
 
 _CUTS = {"end": "⚡ The power fails here.", "any": "⚡ The power may fail after any call."}
 
+_SEE_ALSO = "The same subject comes up in lychgate itself:"
+
 
 def page(lesson: Lesson) -> str:
     """Return a lesson as one HTML file."""
@@ -39,6 +41,7 @@ def as_html(lesson: Lesson) -> str:
         for it in lesson.answers
     )
     commands = "".join(f"<li><code>{escape(it)}</code></li>" for it in lesson.commands)
+    see_also = f"<p>{_SEE_ALSO}</p>\n<ul>{commands}</ul>" if commands else ""
     return f"""<h1>{escape(lesson.title)}</h1>
 <section class="lesson">
 <p>{escape(lesson.story)}</p>
@@ -54,9 +57,8 @@ def as_html(lesson: Lesson) -> str:
 <p class="rule">{escape(lesson.rule)}</p>
 <p>{escape(_after_correction(lesson))}</p>
 <h2>Try it</h2>
-<p><code>lychgate explain {lesson.name} --run DIR</code> makes these calls on real files. The same
-subject comes up in lychgate itself:</p>
-<ul>{commands}</ul>
+<p><code>lychgate explain {lesson.name} --run DIR</code> makes these calls on real files.</p>
+{see_also}
 </details>
 </section>"""
 
@@ -110,7 +112,8 @@ def solution(lesson: Lesson, width: int) -> str:
         lines += wrapped(f"{_sign(answer)} {answer.label}{where}", "  ", " " * 4, width)
     lines += [draw.text(replace(trace_of(lesson), title=""), width), ""]
     lines += wrapped(f"Rule: {lesson.rule} {_after_correction(lesson)}", columns=width)
-    lines += ["", *wrapped("The same subject comes up in lychgate itself:", columns=width)]
+    if lesson.commands:
+        lines += ["", *wrapped(_SEE_ALSO, columns=width)]
     return "\n".join(lines + [f"  {command}" for command in lesson.commands])
 
 

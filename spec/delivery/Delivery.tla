@@ -38,7 +38,7 @@
 (* the flag dirty therefore copies all items to new files, as the          *)
 (* dead-letter store does (D32).  That also drops a torn record.           *)
 (*                                                                         *)
-(* The module leaves out the lock, which Lock.tla specifies and which      *)
+(* The module leaves out the lock, which is held from open to close and    *)
 (* admits only one process (L3).  Opening and closing a file are parts of  *)
 (* other steps.  A file is read in one step, because nobody else writes to *)
 (* it, and a short write is one step together with its repetition.  A      *)
