@@ -94,18 +94,19 @@ def legal(disk: Recorder, ops: list[Persistable], kept: set[int], model: str) ->
     """Return True if this file-system model lets exactly the operations in `kept` survive.
 
     Under "journal", the surviving directory operations are a prefix of all. A new size needs every
-    earlier directory operation and every earlier size of its file. Bytes may be lost in any order,
-    and lost bytes read as NUL.
+    earlier directory operation and every earlier size of its file, and so does a rename that
+    replaces a name. Bytes may be lost in any order, and lost bytes read as NUL.
     """
     if model == "posix":
         return True
     for op in ops:
         if op.index not in kept or isinstance(op, UnitWrite):
             continue
+        replaces = isinstance(op, Rename) and op.replaced is not None
         for earlier in ops[: ops.index(op)]:
             if isinstance(earlier, (EntryAdd, EntryDrop, Rename)) and earlier.index not in kept:
                 return False
-            if isinstance(op, SizeSet) and isinstance(earlier, SizeSet):
+            if (isinstance(op, SizeSet) or replaces) and isinstance(earlier, SizeSet):
                 if earlier.inode == op.inode and earlier.index not in kept:
                     return False
     return True

@@ -106,7 +106,9 @@ MODELS: dict[str, Model] = {
         PORTABLE,
         # A new block is an unwritten extent until its bytes are there, and its size need not wait
         # for that. So NULs can appear inside a new length, as `./dev litmus` has measured.
-        Model("ext4-ordered", Order.JOURNAL),
+        # Before a rename over an existing file, ext4 allocates the blocks of the new file
+        # (auto_da_alloc), but it need not write them.
+        Model("ext4", Order.JOURNAL, replace_allocates=True),
         Model("xfs", Order.DEPENDENCY, data_before_size=True, growth_in_floats=True),
         Model(
             "btrfs",
@@ -125,13 +127,7 @@ MODELS: dict[str, Model] = {
 }
 """Maps each name to its file-system model."""
 
-FILE_SYSTEMS = {
-    # Before a rename over an existing file, ext4 allocates the new file's blocks (auto_da_alloc).
-    # It need not write them, so the litmus program `replace-no-fsync` has left NULs in the file.
-    "ext4": replace(MODELS["ext4-ordered"], name="ext4", replace_allocates=True),
-    "xfs": MODELS["xfs"],
-    "btrfs": MODELS["btrfs"],
-}
+FILE_SYSTEMS = {name: MODELS[name] for name in ("ext4", "xfs", "btrfs")}
 """These models say on which real file systems a bug can happen."""
 
 VERDICT_MODELS = {PORTABLE.name: PORTABLE, **FILE_SYSTEMS}
@@ -149,10 +145,9 @@ KNOBS: dict[str, dict[str, Any]] = {
 def find_model(name: str) -> Model:
     """Return the file-system model for a name such as `xfs+512`. Raise ValueError if unknown."""
     plain, *knobs = name.split("+")
-    known = MODELS | VERDICT_MODELS
-    if plain not in known:
-        raise ValueError(f"unknown file-system model {plain!r}; choose from {', '.join(known)}")
-    model = known[plain]
+    if plain not in MODELS:
+        raise ValueError(f"unknown file-system model {plain!r}; choose from {', '.join(MODELS)}")
+    model = MODELS[plain]
     for knob in knobs:
         if knob not in KNOBS:
             raise ValueError(f"unknown option {knob!r} of a model; choose from {', '.join(KNOBS)}")

@@ -54,7 +54,7 @@ class LoopDisk:
     def mounted(self, flags: int = 0) -> Iterator[Path]:
         """Mount the file system and yield its root. Drop the kernel's cache of it afterwards."""
         options = self.system.options
-        kernel.mount(self.loop.node, str(self.mounted_at), self.system.kind, flags, options)
+        kernel.mount(self.loop.node, str(self.mounted_at), self.system.name, flags, options)
         try:
             yield self.mounted_at
         finally:
