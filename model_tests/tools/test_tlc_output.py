@@ -184,3 +184,26 @@ def test_progress_is_reported_while_it_runs() -> None:
     for line in said(2200, text).splitlines():
         output.feed(line)
     assert seen == [776838]
+
+
+@pytest.mark.parametrize("arguments", ["", '(<<"A", 1>>)', '([ a |-> (1 :> 2),\n  b |-> "x y" ])'])
+def test_a_newer_tlc_prints_the_arguments_of_an_action(arguments: str) -> None:
+    second = SECOND.replace("LockTry", f"LockTry{arguments}")
+    _, step = verdict(INVARIANT + FIRST + second + STATS, 12).trace
+    assert (step.action, step.module, step.values["n"]) == ("LockTry", "Lock", 1)
+
+
+@pytest.mark.parametrize(
+    "message",
+    [
+        SECOND.replace("2: <", "State 2: <"),
+        SECOND.replace("LockTry", "LockTry[p1]"),
+        SECOND.replace("{p1}", "?"),
+        BACK.replace("2: Back", "Back"),
+        said(2199, "States: 14, of which 10 are distinct."),
+        said(2772, "LockTry was taken 3 times"),
+    ],
+)
+def test_a_message_in_an_unknown_form_is_an_error(message: str) -> None:
+    got = verdict(INVARIANT + FIRST + message, 12)
+    assert got.said == "error tool" and "cannot read" in got.detail
