@@ -17,7 +17,7 @@ import pytest
 
 from lychgate_conformance.powercut.listing import Listing
 from lychgate_conformance.powercut.micro_ops import BLOCK_BYTES, ROOT, Recorder, Scope
-from lychgate_conformance.powercut.models import PORTABLE
+from lychgate_conformance.powercut.models import PORTABLE, VERDICT_MODELS, Model
 from lychgate_conformance.powercut.paths import dirty_units
 from lychgate_conformance.powercut.replay import Replayer
 from lychgate_conformance.powercut.state import CrashState, crash_state_of
@@ -84,18 +84,18 @@ def make(disk: Recorder, call: Call, number: int) -> None:
 
 
 def listed(
-    program: Sequence[Call], unit: int, start: CrashState = START, done: int = 0
+    program: Sequence[Call], model: Model, unit: int, start: CrashState = START, done: int = 0
 ) -> Iterator[Files]:
     """Yield what the lister leaves after a program, whose first `done` calls have left `start`."""
     disk = start.mount(unit)
     while done < len(program) and program[done] != POWER_CUT:
         make(disk, program[done], done + 1)
         done += 1
-    timeline = Timeline(Replayer(disk), PORTABLE)
+    timeline = Timeline(Replayer(disk), model)
     listing = Listing(timeline, 100_000, [len(disk.log)], for_second_cut=True)
     for _, state in listing:
         if done < len(program):
-            yield from listed(program, unit, state, done + 1)
+            yield from listed(program, model, unit, state, done + 1)
         else:
             yield frozenset((name, tuple(content)) for name, content in state.files().items())
     assert not str(listing.coverage), "the listing is complete"
@@ -113,10 +113,11 @@ def test_the_lister_stays_within_the_specification(calls: list[Call], length: in
     With single cells, four calls can have more crash states than the lister lists exhaustively.
     """
     beyond = [
-        (program, unit, [dict(files) for files in extra])
+        (program, model.name, unit, [dict(files) for files in extra])
         for program, allowed in allowed_by_tlc(calls, length).items()
-        for unit in ((1, BLOCK_BYTES) if len(program) < 4 else (BLOCK_BYTES,))
-        if (extra := set(listed(program, unit)) - allowed)
+        for model in VERDICT_MODELS.values()
+        for unit in ((1, BLOCK_BYTES) if model is PORTABLE and len(program) < 4 else (BLOCK_BYTES,))
+        if (extra := set(listed(program, model, unit)) - allowed)
     ]
     assert not beyond, f"{len(beyond)} programs leave more, such as {beyond[0]}"
 
@@ -128,5 +129,7 @@ def test_a_lost_record_may_come_back_after_a_second_power_cut() -> None:
     make(disk, program[0], 1)
     listing = Listing(Timeline(Replayer(disk), PORTABLE), 100, [len(disk.log)], for_second_cut=True)
     without_record = [state for _, state in listing if state == START]
-    after = {it for state in without_record for it in listed(program, BLOCK_BYTES, state, 2)}
+    after = {
+        it for state in without_record for it in listed(program, PORTABLE, BLOCK_BYTES, state, 2)
+    }
     assert frozenset({("f", (9, 9, 1, 1))}) in after and frozenset({("f", (9, 9, 0, 0))}) in after

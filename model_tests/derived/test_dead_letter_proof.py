@@ -246,16 +246,23 @@ def test_a_guarantee_of_the_proof_fails_exactly_where_tlc_says(guarantee: str, n
     assert values == [True] * (len(states) - 1) + [False]
 
 
+FAULTS = ("TimeOut", "WriteFails", "FsyncFails", "CallFails", "KillInWrite", "Kill", "PowerCut")
+
+
 @pytest.mark.parametrize(
-    "model",
+    ("model", "replaced"),
     [
-        "DeadLetterThreads",
-        pytest.param("DeadLetter", marks=pytest.mark.slow),
-        pytest.param("DeadLetterTasks", marks=pytest.mark.slow),
+        ("DeadLetterThreads", ()),
+        pytest.param("DeadLetter", (), marks=pytest.mark.slow),
+        pytest.param("DeadLetterTasks", (), marks=pytest.mark.slow),
+        pytest.param("DeadLetterKills", (*FAULTS, "Delete"), marks=pytest.mark.slow),
     ],
 )
-def test_the_proof_is_about_the_graph_that_tlc_finds(model: str) -> None:
-    """The models have two threads, two workers and two tasks. Neither side may have more steps."""
+def test_the_proof_is_about_the_graph_that_tlc_finds(model: str, replaced: tuple[str, ...]) -> None:
+    """Neither side may have more steps, except in the actions that the model has replaced.
+
+    Only `DeadLetterKills` has several workers and several tasks. Its kills are some of the proof's.
+    """
     found, design = graph.load(*graph.source_of(model)), Design(PROGRAMS)
     values = [
         {name: found.value(number, name) for name in found.variables}
@@ -274,4 +281,5 @@ def test_the_proof_is_about_the_graph_that_tlc_finds(model: str) -> None:
     for value, edges in zip(values, found.edges, strict=True):
         instance.enter(value)
         steps = {(name, state) for name, outcomes in actions.items() for state in outcomes()}
-        assert steps == {(action, states[target]) for action, target in edges}
+        of_tlc = {(name.removesuffix("BetweenCalls"), states[target]) for name, target in edges}
+        assert {step for step in steps if step[0] not in replaced} <= of_tlc <= steps
