@@ -100,6 +100,16 @@ class TwoBugs(DeletesFirst):
             return
 
 
+class OverlooksOneError(Folder):
+    """Among hundreds of harmless system calls, it ignores the failure of one."""
+
+    def put(self, file: Path, text: str) -> None:
+        for _ in range(400):
+            os.stat(self.folder)
+        if os.access(self.folder, os.W_OK):
+            super().put(file, text)
+
+
 class LiesAboutErrors(Folder):
     """It says that an add had no effect, even if only the last fsync has failed."""
 

@@ -103,6 +103,22 @@ def test_one_blocked_scenario_is_enough_to_leave_a_guarantee_untested() -> None:
     assert report.exit_code == 2 and "from testing remove-task" in as_text(report)
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(3))
+def test_every_sample_has_the_only_system_call_of_its_kind(seed: int) -> None:
+    options = Options(["error"], "open | task:a |", seed=seed, shrinks=False)
+    [finding] = run(Target(stores.OverlooksOneError), options).findings
+    assert finding.effect is Effect.LOST and "access" in finding.cause.text
+
+
+@pytest.mark.slow
+@needs_strace
+def test_sqlite_is_not_blamed_for_writing_after_the_failed_fsync_of_its_directory() -> None:
+    store = "lychgate_conformance.backends.sqlite_store:Wal"
+    report = run(Target(store), Options(["power-cut"], "| open task:a |"))
+    assert report.exit_code == 0, as_text(report)
+
+
 def test_a_strike_that_never_happens_does_not_pass() -> None:
     assert run(Target(stores.Folder), Options(scenario="| task:b @500:fail |")).exit_code == 2
 

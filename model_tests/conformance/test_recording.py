@@ -349,6 +349,7 @@ sync(); sync()
     last = found.disk.log[-1]
     assert isinstance(last, Sync) and last.hollow == is_hollow
     log = found.disk.log
-    forced = {name: find_model(name).forces(last, log) for name in ("portable", "btrfs", "xfs")}
+    models = map(find_model, ("portable", "btrfs", "xfs"))
+    forced = {model.name: model.durable_from(last, log) is not None for model in models}
     assert forced == {"portable": not is_hollow, "btrfs": not is_hollow, "xfs": True}
-    assert find_model("portable").forces(last, [*log, log[0]]), "it takes changes again"
+    assert find_model("portable").durable_from(last, [*log, log[0]]), "it takes changes again"

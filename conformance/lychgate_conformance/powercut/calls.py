@@ -177,7 +177,7 @@ def _is_hollow(effects: Effects, directory: int) -> bool:
     log, failed = effects.disk.log, effects.failed.get(directory)
     if failed is None or not all(isinstance(it, (Ack, Sync)) for it in log[failed:]):
         return False
-    syncs = [it for it in log[:failed] if isinstance(it, Sync)]
+    syncs = [it for it in log[:failed] if isinstance(it, Sync) and not it.failed]
     durable = [it.index for it in syncs if it.inode == directory or it.scope is Scope.ALL]
     last = max(durable, default=-1)
     synced = {it.inode for it in syncs if it.index > last}
@@ -190,16 +190,12 @@ LOSES = frozenset(("EIO", "ENOSPC", "EDQUOT", "EROFS"))
 
 
 def _lose(effects: Effects, call: Syscall) -> None:
-    """Apply a failed fsync. A file loses its dirty pages, while a directory just stays unsynced.
-
-    On Linux 7.3, ext4, xfs and btrfs allow no change after the failed fsync of a directory, and on
-    the first two every later fsync fails. A run that goes on after the injected error could not
-    happen on any of them, so we do not blame the store for lost names.
-    """
+    """Apply a failed fsync. A file loses its dirty pages, and a directory stays unsynced."""
     inode = effects.inode(call, call.args[0])
     if inode is None:
         return
     if effects.disk.nodes[inode].kind is OpKind.DIR:
+        effects.disk.directory_sync_failed(inode)
         effects.failed[inode] = len(effects.disk.log)
         return
     effects.disk.sync_failed(inode, lost_units=frozenset(dirty_units(effects.disk, inode)))

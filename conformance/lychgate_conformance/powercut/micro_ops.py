@@ -113,7 +113,7 @@ class Rename(_Logged):
 
 @dataclass(slots=True)
 class Sync(_Logged):
-    """Records a sync that returned success.
+    """Records a sync that returned success, or the sync of a directory that `failed`.
 
     `hollow` marks the sync of a directory that follows a failed one, with nothing changed since. On
     btrfs such a sync makes nothing durable.
@@ -127,6 +127,7 @@ class Sync(_Logged):
     hollow: bool = False
     span: range | None = None
     began: int | None = None
+    failed: bool = False
 
     def covers(self, op: UnitWrite | SizeSet, unit: int) -> bool:
         """Return True if this sync of a file makes an earlier change of that file durable."""
@@ -389,6 +390,10 @@ class Recorder:
     ) -> None:
         """Record a sync that returned success."""
         self.log.append(Sync(len(self.log), self._call(), scope, inode, hollow, span, began))
+
+    def directory_sync_failed(self, inode: int) -> None:
+        """Record the failed sync of a directory, and leave its effect to the file-system model."""
+        self.log.append(Sync(len(self.log), self._call(), Scope.DIR, inode, failed=True))
 
     def sync_failed(
         self,

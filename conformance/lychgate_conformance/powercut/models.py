@@ -25,7 +25,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
-from lychgate_conformance.powercut.micro_ops import BLOCK_BYTES, Ack, MicroOp, Sync, SyncFailed
+from lychgate_conformance.powercut.micro_ops import BLOCK_BYTES, Change, MicroOp, Sync
 
 NUL = b"\0"
 
@@ -80,15 +80,21 @@ class Model:
     that failed.
     """
 
-    def forces(self, sync: Sync, log: Sequence[MicroOp]) -> bool:
-        """Return True if a successful sync makes anything durable. `log` ends at the crash.
+    def durable_from(self, sync: Sync, log: Sequence[MicroOp]) -> int | None:
+        """Return the moment from which the changes that a sync covers are durable, if there is one.
 
-        A file system accepts no change after a hollow sync. So if a change follows in the log, the
-        sync cannot have been hollow.
+        Once the sync of a directory has really failed, ext4, XFS and Btrfs accept no change. So a
+        crash may lose the directory's names only until the next change in the log. For the same
+        reason, a sync cannot have been hollow if a change follows it.
         """
-        if self.lying_flush or not (sync.hollow and self.hollow_syncs):
-            return not self.lying_flush
-        return any(not isinstance(op, (Ack, Sync, SyncFailed)) for op in log[sync.index + 1 :])
+        later = (at + 1 for at in range(sync.index, len(log)) if isinstance(log[at], Change))
+        if self.lying_flush:
+            return None
+        if sync.failed:
+            return next(later, None)
+        if sync.hollow and self.hollow_syncs and next(later, None) is None:
+            return None
+        return sync.index + 1
 
 
 PORTABLE = Model(

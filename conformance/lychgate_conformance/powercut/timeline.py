@@ -263,17 +263,17 @@ class _Syncs:
         self._inside: defaultdict[int, list[int]] = defaultdict(list)
         self._parents: defaultdict[int, set[int]] = defaultdict(set)
         self._last_size: dict[int, int] = {}
-        seen = all_synced = 0
+        self._now = seen = all_synced = 0
         for op in self._disk.log:
             if not isinstance(op, (Sync, SyncFailed)):
                 continue
             issued = timeline.replay.issued(op.index)
             for number in range(seen, issued):
                 self._note(number)
-            seen = issued
+            seen, self._now = issued, op.index
             if isinstance(op, SyncFailed):
                 self._discard(op)
-            elif self._model.forces(op, self._disk.log):
+            elif (moment := self._model.durable_from(op, self._disk.log)) is not None:
                 asked: Iterable[int]
                 covered = issued if op.began is None else timeline.replay.issued(op.began)
                 if op.scope is Scope.ALL:
@@ -281,7 +281,7 @@ class _Syncs:
                 else:
                     asked = [it for it in self._asked_for(op) if it < covered]
                 for number in asked:
-                    _settle(timeline.needs, self.settled_at, number, op.index + 1)
+                    _settle(timeline.needs, self.settled_at, number, moment)
         if self._model.order is Order.ALL:
             self.settled_at = {it: timeline.replay.end_of(it) for it in timeline.numbers}
         self.settled_at |= self.discarded
@@ -300,7 +300,10 @@ class _Syncs:
         self._parents[op.inode].add(entry_of(op)[0])
 
     def _unsettled(self, lists: dict[int, list[int]], inode: int) -> list[int]:
-        lists[inode] = [it for it in lists[inode] if it not in self.settled_at]
+        """Return the changes of an inode that are not durable when the present sync begins."""
+        lists[inode] = [
+            number for number in lists[inode] if self.settled_at.get(number, NEVER) > self._now
+        ]
         return lists[inode]
 
     def _asked_for(self, sync: Sync) -> list[int]:
