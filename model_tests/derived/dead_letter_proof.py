@@ -224,7 +224,8 @@ class Design:
 
     def _lock(self) -> dict[str, Action]:
         is_free = ForAll([q], Not(NOW.flock(q)))
-        after_flag = self._skip_unless(Or(NOW.dirty, NOW.drops(me)), "Repair", "Write", "Unlock")
+        heals = And(NOW.dirty, Or(NOW.adds(me), ForAll([t], Not(contains(NOW.live, t)))))
+        after_flag = self._skip_unless(Or(heals, NOW.drops(me)), "Repair", "Write", "Unlock")
         return {
             "Lock": self._step("Lock", is_free, flock=except_at(NOW.flock, me, TRUE)),
             "TimeOut": self._step("Lock", Not(is_free), then=self._number(())),

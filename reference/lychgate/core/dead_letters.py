@@ -53,9 +53,9 @@ class DeadLetters:
         self.has_missed_live_file = False  # Either the store is new, or somebody has deleted it.
 
     def prepare(self) -> None:
-        """Create the store, or heal it after a crash."""
+        """Create the store. Healing records needs free space, so the next change does that."""
         with LockFile(self._fs, self._lock_path) as lock, lock.held():  # Lock, Unlock
-            if not lock.is_clean():  # ReadFlag
+            if not lock.is_clean() and not self._has_record():  # ReadFlag
                 self._heal(lock)
                 lock.set_clean()  # ClearFlag
 
@@ -103,6 +103,13 @@ class DeadLetters:
                 with suppress(OSError):
                     self._fs.close(snapshot.fd)
             raise
+
+    def _has_record(self) -> bool:
+        if (live := self._open_live(OpenMode.READ)) is None:
+            return False
+        with closing(self._fs, live):
+            batches = complete_lines(self._fs, live, self._fs.status(live).size)
+            return any(is_valid(line) for lines in batches for line in lines)
 
     def _open_and_measure(self) -> Snapshot | None:
         if (live := self._open_live(OpenMode.READ)) is None:

@@ -51,7 +51,7 @@ class DeadTasks:
         """`writers.submit(lines)` appends sealed lines, which are durable on return (D10, D17)."""
 
     def prepare(self) -> None:
-        """Create the file, or heal it after a crash (D9, D32). Reject a foreign one (F3)."""
+        """Create the file if it is missing (D9). Reject a foreign one (F3)."""
         with Reporting("opening", self._live_path):
             # The flag is read first, because another worker may create the file meanwhile.
             self._expects_file = had_dead_file(self._fs, self._lock_path)

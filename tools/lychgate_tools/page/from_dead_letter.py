@@ -257,9 +257,10 @@ class _CorrectDesign:
         """Take the next step of a caller. Two steps skip others, as in the specification."""
         step, *rest = self._todo[caller]
         drop = state["job"][caller]["drop"]
+        heals = self._is_dirty and (state["job"][caller]["add"] or not state["live"]["recs"])
         if step in ("SetFlag", "ClearFlag"):
             self._is_dirty = step == "SetFlag"
-        elif step == "ReadFlag" and not (self._is_dirty or drop):
+        elif step == "ReadFlag" and not (heals or drop):
             rest = rest[rest.index("Repair" if "Repair" in rest else "Unlock") :]
         elif step == "Copy" and drop and not (self._is_dirty or drop & state["live"]["recs"]):
             rest = ["Unlock"]
