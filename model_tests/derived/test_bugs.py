@@ -2,12 +2,6 @@
 
 from __future__ import annotations
 
-import gc
-import logging
-import os
-import subprocess
-import sys
-
 import pytest
 
 from derived.test_queue import quiet, search  # noqa: F401
@@ -39,19 +33,10 @@ def test_the_specification_rejects_a_story_with_a_bug(bug: Mutant) -> None:
         sweep(story, storage, times=1000)
 
 
-def shrink_a_failure() -> None:
+def test_hypothesis_shrinks_a_failure_of_the_queue_to_a_few_steps() -> None:
     """This bug needs no fault and no special schedule, so the shrunk example has neither."""
-    logging.disable()  # The fixture `quiet` explains these two lines.
-    gc.disable()
     bug = catalogue()["delay-is-ignored"]
     with planted(bug), pytest.raises(Rejected, match=bug.notes["finds"]) as failure:
         search("plain", examples=500, repeatable=True)
     steps = [note for note in failure.value.__notes__ if note.startswith("state.")]
     assert len(steps) <= 5 and not any("Trap(" in step for step in steps), steps
-
-
-def test_hypothesis_shrinks_a_failure_of_the_queue_to_a_few_steps() -> None:
-    """Use a new process, because Hypothesis draws constants from what earlier tests imported."""
-    program = "from derived.test_bugs import shrink_a_failure; shrink_a_failure()"
-    environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}
-    subprocess.run([sys.executable, "-c", program], env=environment, check=True)

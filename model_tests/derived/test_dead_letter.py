@@ -198,7 +198,7 @@ class DeadLetter(Twin):
                 with pytest.raises(DeadTasksLockTimeout):
                     disk.list_dead_tasks()
             else:
-                self.system.check_reader(disk, list(self.state["wal"]))
+                self.system.check_reader(disk, list(self.state["wal"]), self.random_for_check())
 
     # THE GUARANTEES. They look at the code, and take from the graph only what was asked of it.
     # They follow from the invariants above and from TLC's result, and are here for the reader.

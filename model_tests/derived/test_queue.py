@@ -26,14 +26,13 @@ from dataclasses import replace
 from operator import neg
 
 import pytest
-from hypothesis import HealthCheck, Phase, currently_in_test_context, note, settings
+from hypothesis import currently_in_test_context, note
 from hypothesis import strategies as st
 from hypothesis.stateful import (
     RuleBasedStateMachine,
     initialize,
     precondition,
     rule,
-    run_state_machine_as_test,
 )
 
 from derived.queue_inputs import DAMAGE, ERRORS, REFUSED, WRITE_ONCE
@@ -41,6 +40,7 @@ from derived.queue_storages import LEASE_S, STORAGES
 from derived.queue_world import SECONDS_MAX, How, Node, Settings, Trap, Work, World
 from harness import events
 from harness.judge import judge
+from harness.search import run_machine
 from lychgate.queue.policy import Limits
 
 NODES_MAX = 3
@@ -341,18 +341,14 @@ class QueueMachine(RuleBasedStateMachine):
 
 def search(storage: str, examples: int, *, shrinks: bool = True, repeatable: bool = False) -> None:
     """Run the machine on one kind of store, and raise the failure that it finds."""
-    run_state_machine_as_test(
-        type("QueueMachine", (QueueMachine,), {"storage": storage}),
-        settings=settings(
-            max_examples=examples,
-            stateful_step_count=12,
-            deadline=None,
-            database=None,
-            phases=[Phase.generate, Phase.shrink] if shrinks else [Phase.generate],
-            derandomize=repeatable or settings().derandomize,
-            report_multiple_bugs=False,
-            suppress_health_check=list(HealthCheck),
-        ),
+    machine = type("QueueMachine", (QueueMachine,), {"storage": storage})
+    run_machine(
+        machine,
+        f"queue_on_{storage}",
+        examples=examples,
+        steps=12,
+        shrinks=shrinks,
+        repeatable=repeatable,
     )
 
 

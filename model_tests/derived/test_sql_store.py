@@ -196,7 +196,8 @@ class SqlStore(Twin):
 
     @invariant()
     def operators_see_the_tables(self) -> None:
-        stored, limit = len(rows_of(self.state)), self.random.randint(1, 3)
+        random = self.random_for_check()
+        stored, limit = len(rows_of(self.state)), random.randint(1, 3)
         assert self.backend.depth()[:2] == (stored, stored), "depth is wrong"
         assert self.store.backlog(limit) == min(stored, limit), "the backlog is wrong"
         dead = self.backend.list_dead_tasks()
@@ -208,7 +209,7 @@ class SqlStore(Twin):
             is_dead = task in self.state["db"]["dead"]
             assert [*map(_fields, listed)] == expected * is_dead, f"the dead tasks are {dead}"
         assert [it.task_id for it in dead[: len(self.others)]] == self.others, "the list differs"
-        size, offset = (self.random.randint(0, len(dead)) for _ in range(2))
+        size, offset = (random.randint(0, len(dead)) for _ in range(2))
         assert self.backend.list_dead_tasks(size, offset) == dead[offset:][:size], "a page is wrong"
 
     def compare_tables(self, state: State) -> None:

@@ -15,7 +15,6 @@ from typing import Any
 import pytest
 
 from engine.faults import Store, is_free, stop_after
-from engine.stepped import NoSync
 from lychgate import DeliveryQueue, Disk, StorageError
 from lychgate.core.dead_letters import DeadLetters
 from lychgate.core.lines import seal
@@ -24,6 +23,19 @@ from lychgate.disk import os_fs
 pytestmark = pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
 
 LIVE, LOCK = "deferred-dead_tasks-0", "deferred-dead_tasks.lock"
+
+
+class NoSync(os_fs.OsFs):
+    """The real file system without fsync. Only a power cut could reveal the difference."""
+
+    def fsync(self, fd: int) -> None:
+        os.fstat(fd)
+
+    def fsync_dir(self, path: str) -> None:
+        os.stat(path)
+
+    def sleep(self, seconds: float) -> None:
+        """Return at once, so that a call soon gives up waiting for a lock."""
 
 
 class Alarm(BaseException):

@@ -210,6 +210,7 @@ class Twin(stateful.RuleBasedStateMachine):
     def start_with(self, random: Random, way: list[Edge]) -> None:
         """Begin deep in the graph. Random rules alone crash so often that they get nowhere."""
         self.random = random
+        self._seed_of_checks = random.getrandbits(16)
         self.set_up()
         for edge in way:
             self.take(edge)
@@ -227,6 +228,13 @@ class Twin(stateful.RuleBasedStateMachine):
         """Draw a size or a duration. Each order of magnitude between the bounds is as likely."""
         bits = self.random.randint(0, (most - least).bit_length())
         return least + self.random.randint(0, min(2**bits - 1, most - least))
+
+    def random_for_check(self) -> Random:
+        """Return random numbers for an invariant, which must not draw from `self.random`.
+
+        A replay with more invariants would otherwise get other details than the run that failed.
+        """
+        return Random(f"{self._seed_of_checks} {len(self.taken)}")
 
     def allowed(self, rule: str) -> list[Edge]:
         """Return the steps that the specification allows for a rule now."""

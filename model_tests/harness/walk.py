@@ -10,11 +10,11 @@ import traceback
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from random import Random
-from typing import NamedTuple, cast
+from typing import NamedTuple
 
 import pytest
-from hypothesis import HealthCheck, Phase, settings, stateful
 
+from harness.search import run_machine
 from harness.twin import Edge, Model, Twin, action_of, load
 
 DETOUR_MAX = 30
@@ -49,22 +49,44 @@ def walk_every_edge(machine: type[Twin], name: str) -> Share:
         try:
             follow(machine(model), path, Random(seed), checked=taken)
         except Difference as difference:
-            # The shortest way to the same edge usually fails too, and is easier to read.
-            *earlier, last = difference.steps or path[:1]
-            way = model.way_to(earlier[-1].target) if earlier else []
-            follow(machine(model), [*way, last], Random(seed), checked=set())
-            raise
+            first = _first_difference(machine, model, difference, seed)
+            raise first from first.__cause__
     return _share(model, taken)
 
 
-def follow(twin: Twin, path: list[Edge], random: Random, checked: set[Edge]) -> None:
+def _first_difference(
+    machine: type[Twin], model: Model, found: Difference, seed: int
+) -> Difference:
+    """Replay a failed path with all invariants, and return the earliest step that differs.
+
+    The walk checks no invariants after an edge that it knows, so it may notice a bug many steps
+    too late. The shortest way to the step that differs often fails too, and is easier to read.
+    """
+
+    def replay(path: list[Edge]) -> Difference | None:
+        try:
+            follow(machine(model), path, Random(seed))
+        except Difference as difference:
+            return difference
+        return None
+
+    found = replay(found.steps) or found
+    if len(found.steps) < 2:
+        return found
+    *_, previous, last = found.steps
+    return replay([*model.way_to(previous.target), last]) or found
+
+
+def follow(twin: Twin, path: list[Edge], random: Random, checked: set[Edge] | None = None) -> None:
     """Take the steps of a path, and check the invariants after each that is not yet `checked`."""
     try:
         twin.start_with(random=random, way=[])
         twin.check()
         for edge in path:
             twin.take(edge)
-            if edge not in checked:
+            if checked is None:
+                twin.check()
+            elif edge not in checked:
                 twin.check()
                 checked.add(edge)
     except FAILURES as error:
@@ -123,19 +145,13 @@ def run_examples(
         twins.append(machine(model))
         return twins[-1]
 
-    stateful.run_state_machine_as_test(
-        cast(type[Twin], new_twin),  # Hypothesis takes any function that makes a machine.
-        settings=settings(
-            max_examples=examples,
-            stateful_step_count=10,
-            deadline=None,
-            database=None,
-            print_blob=True,
-            phases=[Phase.generate, Phase.shrink] if shrinks else [Phase.generate],
-            derandomize=repeatable or settings().derandomize,
-            report_multiple_bugs=False,
-            suppress_health_check=[HealthCheck.too_slow, HealthCheck.filter_too_much],
-        ),
+    run_machine(
+        new_twin,
+        f"{machine.__name__}_{name}",
+        examples=examples,
+        steps=10,
+        shrinks=shrinks,
+        repeatable=repeatable,
     )
     return _share(model, {edge for twin in twins for edge in twin.taken})
 

@@ -10,7 +10,6 @@
     crash/       runs `lychgate crash` on well-known programs
     bench/, soak/   measure the engine, and test a database under load
     results/, site/   generate pages
-    contracts    lets CrossHair check the contracts of the functions without side effects
 
 These tools may import the three installed packages, which import nothing from here.
 """

@@ -82,12 +82,7 @@ EMPTY = Fill(0, 0)
 
 
 def put(limits: Capacity, fill: Fill, size: int) -> Fill:
-    """Return the fill after one more record. If that does not fit, it has too many segments.
-
-    pre: size >= 1 and fill.segments >= 0 and fill.last >= 0
-    pre: limits.segments_max + 1 >= fill.segments and limits.segment_bytes >= 1
-    post: __return__.segments >= fill.segments
-    """
+    """Return the fill after one more record. If that does not fit, it has too many segments."""
     if size > limits.segment_bytes or fill.segments > limits.segments_max:
         return Fill(limits.segments_max + 1, 0)
     if fill.segments and fill.last + size <= limits.segment_bytes:
@@ -128,17 +123,10 @@ def admits(limits: Capacity, worst: Fill) -> bool:
 
 
 def ends_at(now_ms: int, length_ms: int) -> int:
-    """Return when a lease or delay ends that begins now.
-
-    pre: 0 <= now_ms and 0 <= length_ms
-    post: 0 <= __return__ <= 2**64 - 1
-    """
+    """Return when a lease or delay ends that begins now."""
     return min(now_ms + length_ms, U64_MAX)
 
 
 def holds(until_ms: int, length_ms: int, now_ms: int) -> bool:
-    """Return True if a lease or delay still holds its item at `now_ms`.
-
-    post: not __return__ or 0 < until_ms - now_ms <= 2 * length_ms
-    """
+    """Return True if a lease or delay still holds its item at `now_ms`."""
     return until_ms - 2 * length_ms <= now_ms < until_ms

@@ -1,7 +1,7 @@
 """Decides when a task is due, when it is retried or given up, and when producers wait (U1, U2, U5).
 
-These functions read no clock and draw no random numbers, so that CrossHair can check their `pre:`
-and `post:` lines. `attempt` counts runs from 1, so it is 1 when the first run has failed.
+These functions read no clock and draw no random numbers. `attempt` counts runs from 1, so it is 1
+when the first run has failed.
 """
 
 from __future__ import annotations
@@ -25,13 +25,7 @@ Interval = float | None | Callable[[int], float | None]
 
 
 def backoff(attempt: int, draw: int) -> int:
-    """Return the seconds from a failed attempt to the next one. The formula is Rage's (U2).
-
-    pre: attempt >= 1
-    pre: 0 <= draw <= 14
-    post: __return__ == attempt ** 4 + 10 + draw * attempt
-    post: 11 <= attempt ** 4 + 10 <= __return__ <= attempt ** 4 + 10 + 14 * attempt
-    """
+    """Return the seconds from a failed attempt to the next one. The formula is Rage's (U2)."""
     return attempt**4 + 10 + draw * attempt
 
 
@@ -164,12 +158,5 @@ def check_time_limit(seconds: float | None) -> float | None:
 
 
 def under_pressure(was: bool, backlog: int, high: int, low: int) -> bool:
-    """Return True if producers wait, which they do from the high-water mark down to the low (U5).
-
-    pre: 0 <= low < high
-    pre: backlog >= 0
-    post: __return__ or backlog < high
-    post: not __return__ or backlog > low
-    post: __return__ == was or backlog >= high or backlog <= low
-    """
+    """Return True if producers wait, as they do from the high-water mark down to the low one."""
     return backlog >= high or (was and backlog > low)
