@@ -95,7 +95,10 @@ def test_a_patch_that_no_longer_fits_names_its_switch() -> None:
 @pytest.mark.parametrize("chapter", chapters(), ids=lambda it: it.name)
 def test_the_sentences_use_only_names_that_exist(chapter: Chapter) -> None:
     """People write the sentences, so a rename in the core or in the model does not reach them."""
-    paths = [*(ROOT / CORE).glob("*.py"), *ROOT.glob("spec/**/DeadLetter*.tla")]
+    paths = [
+        *(ROOT / CORE).glob("*.py"),
+        *own_spec().model("DeadLetterBrokenNoLock").paths().values(),
+    ]
     source = " ".join(it.read_text("utf-8") for it in paths)
     source += " ".join(own_spec().configs())
     sentences = [chapter.before, chapter.after, chapter.exercise.task, chapter.exercise.solution]
