@@ -70,6 +70,8 @@ class Backend:
         self.target, self.scratch = target, scratch
         self.server: ServerPlace | None = None
         """While this is set, each run starts the server here, and records the server's files."""
+        self.fixed_paths: set[str] = set()
+        """Every new store has these paths, so nothing in them is random."""
         self._program = target.program
         self._idle: defaultdict[tuple[bool, int], list[Worker]] = defaultdict(list)
         self._unreaped: deque[Worker] = deque()

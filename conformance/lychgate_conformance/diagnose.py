@@ -2,19 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections import Counter
+from collections.abc import Callable
 from contextlib import nullcontext
 from dataclasses import replace
 
 from lychgate_conformance.backend import Backend
 from lychgate_conformance.crashes import BadState, Crashes
-from lychgate_conformance.finding import Finding, Kind
+from lychgate_conformance.finding import Finding, Kind, SuggestedFix
 from lychgate_conformance.judge import Effect
 from lychgate_conformance.options import Options
-from lychgate_conformance.powercut.fix import prove
-from lychgate_conformance.powercut.models import FILE_SYSTEMS
+from lychgate_conformance.powercut.fix import prove, within
+from lychgate_conformance.powercut.micro_ops import Ack, Change, Scope
+from lychgate_conformance.powercut.models import FILE_SYSTEMS, Model
 from lychgate_conformance.powercut.replay import Cut
-from lychgate_conformance.powercut.timeline import Missing, Timeline
+from lychgate_conformance.powercut.timeline import Missing, Timeline, sync_for
 from lychgate_conformance.script import Scenario, Words
 from lychgate_conformance.trial import crash_states_max, try_crashes, try_history
 
@@ -34,10 +36,7 @@ def diagnose(backend: Backend, finding: Finding, options: Options) -> Finding:
     has_crash, original = finding.crashes > 0, finding.scenario
 
     def is_same(other: Finding) -> bool:
-        has_cause = other.cause.trigger is finding.cause.trigger
-        return (
-            has_cause and other.signature == finding.signature and other.crashes <= finding.crashes
-        )
+        return other.signature == finding.signature and other.crashes <= finding.crashes
 
     def again(scenario: Scenario) -> Evidence | None:
         if has_crash:  # A shorter scenario must not get more crash states, which would be slow.
@@ -60,11 +59,13 @@ def diagnose(backend: Backend, finding: Finding, options: Options) -> Finding:
                 return replace(finding, is_repeatable=False)
             most = 0 if has_server else _SHRINKS_WITH_CRASHES_MAX if has_crash else _SHRINKS_MAX
             shrunk, bad = _shrunk(finding.scenario, evidence, again, most)
-            if bad is None or finding.kind is not Kind.POWER_CUT:
+            # A shrunk scenario has less to lose, so an fsync that comes too late may suffice there.
+            _, unshrunk = evidence
+            if bad is None or unshrunk is None or finding.kind is not Kind.POWER_CUT:
                 return shrunk
             most = crash_states_max(backend, original, options) + _PROOF_STATES * options.samples
-            shrunk = replace(shrunk, file_systems=_file_systems(bad, most, options))
-            return _with_fix(shrunk, bad, most, options)
+            file_systems = _file_systems(bad, most, options)
+            return replace(shrunk, file_systems=file_systems, fix=_fix(unshrunk, most, options))
     finally:
         backend.end_workers()
 
@@ -91,40 +92,93 @@ def _shrunk(
 
 
 def _file_systems(bad: BadState, most: int, options: Options) -> tuple[str, ...]:
-    """Return the real file systems under whose models the same cause does harm."""
+    """Return the real file systems under whose models the same cause does the same harm."""
     if options.model in FILE_SYSTEMS:
         return (options.model,)
     crashes = bad.crashes
 
-    def has_the_cause(timeline: Timeline) -> bool:
-        causes = (it.cause for it in crashes.search(timeline, most, options.seed, bad.cut))
-        return any((it.trigger, it.file) == (bad.cause.trigger, bad.cause.file) for it in causes)
+    def failure(state: BadState) -> tuple[str, Effect, str]:
+        return state.operation, state.violation.effect, state.cause.title
 
-    timelines = {name: Timeline(crashes.replay, it) for name, it in FILE_SYSTEMS.items()}
-    return tuple(name for name, timeline in timelines.items() if has_the_cause(timeline))
+    def can_happen(model: Model) -> bool:
+        if crashes.earlier is not None:  # The file system must allow the first power cut too.
+            first, cut = crashes.earlier
+            if Timeline(first.replay, model).losing(cut.at, cut.lost) != cut:
+                return False
+        found = crashes.search(Timeline(crashes.replay, model), most, options.seed, bad.cut)
+        return failure(bad) in map(failure, found)
+
+    return tuple(name for name, model in FILE_SYSTEMS.items() if can_happen(model))
 
 
-def _with_fix(finding: Finding, bad: BadState, most: int, options: Options) -> Finding:
-    """Add the fsyncs that the scenario lacks, but only if no bad state remains with them."""
-    if bad.habit is None:
-        return finding
-    crashes = bad.crashes
+def _fix(bad: BadState, most: int, options: Options) -> SuggestedFix | None:
+    """Return fsyncs with which no crash state of the run fails for the same cause, if any.
+
+    A bad state has that cause if it becomes good when it keeps the changes that the cause is about.
+    Any other bad state belongs to another bug, which has no say in this fix.
+    """
+    crashes, blamed = bad.crashes, bad.habit
+    if blamed is None:
+        return None
+    habits = {
+        habit
+        for habit in map(crashes.habit, crashes.replay.changes)
+        if habit.trigger is blamed.trigger
+        and (habit.operation == blamed.operation or habit.file == blamed.file)
+    }
+    without_cause = crashes.assuming(crashes.timeline, habits)
+
+    def has_cause(cut: Cut) -> bool:
+        return crashes.is_bad(cut) and not crashes.is_bad(within(without_cause, cut, cut.at))
 
     def search(timeline: Timeline) -> tuple[list[Cut], int]:
         cuts = list(crashes.cuts(timeline, most, options.seed))
-        return [it for it in cuts if crashes.is_bad(it)], len(cuts)
+        return list(filter(has_cause, cuts)), len(cuts)
 
-    fix, states = prove(crashes.timeline, [bad.cut], crashes.is_bad, search)
-    if not states:
-        return finding
-    sentences = dict.fromkeys(_sentences(crashes, fix.syncs))
-    return replace(finding, fix=tuple(sentences), proof_states=states)
+    fix, _ = prove(crashes.timeline, [bad.cut], has_cause, search)
+    if fix.left is not None or not fix.syncs:
+        return None
+    syncs = list(dict.fromkeys(_earliest(bad, sync) for sync in fix.syncs))
+    cuts = list(crashes.cuts(crashes.timeline.with_syncs(syncs), most, options.seed))
+    if any(map(has_cause, cuts)):
+        return None
+    return SuggestedFix(_steps(crashes, syncs), len(cuts), sum(map(crashes.is_bad, cuts)))
 
 
-def _sentences(crashes: Crashes, syncs: tuple[Missing, ...]) -> Iterator[str]:
+def _earliest(bad: BadState, sync: Missing) -> Missing:
+    """Move an fsync back to the last change that it covers, because other runs may need it there.
+
+    The fsync of a file stays in its call, because a store may batch its writes on purpose. No fsync
+    moves into an earlier call that was interrupted, because that call would not have reached it.
+    """
+    crashes, replay = bad.crashes, bad.crashes.replay
+    earlier = reversed(range(replay.issued(sync.at)))
+    last = next(number for number in earlier if sync_for(replay.changes[number], sync.at) == sync)
+    maker = crashes.maker(replay.changes[last].index)
+    may_leave_call = sync.scope is Scope.DIR and maker.method == bad.operation and not maker.struck
+    if maker is crashes.maker(sync.at) or may_leave_call:
+        return replace(sync, at=replay.end_of(last))
+    return sync
+
+
+def _steps(crashes: Crashes, syncs: list[Missing]) -> tuple[str, ...]:
+    """Say where each fsync belongs. One that an operation needs in each call is named once."""
+    log = crashes.recording.disk.log
+    steps: dict[object, str] = {}
+    in_call: Counter[object] = Counter()
     for sync in syncs:
-        method, step = crashes.maker(sync.at).method, crashes.recording.step_of(sync.at)
-        if step is None:
-            yield f"fsync {crashes.file_text(sync)} before {method} returns"
+        call, previous = crashes.maker(sync.at), log[sync.at - 1]
+        text = f"fsync {crashes.file_text(sync)}"
+        habit = None
+        if isinstance(previous, Change) and crashes.maker(previous.index) is call:
+            habit = crashes.habit(previous)
+            text += f" right after {crashes.call_text(previous.index)},"
+        if isinstance(log[sync.at], Ack):
+            text += f" before {call.method} returns"
         else:
-            yield f"fsync {crashes.file_text(sync)} in {method}, before its {step.call.name}"
+            text += f" before {call.method} calls {crashes.call_text(sync.at)}"
+        role = crashes.run.roles.of(crashes.replay.path_of(sync.inode, sync.at), call.method)
+        place = call.method, role, habit
+        in_call[call.begun, place] += 1
+        steps.setdefault((place, in_call[call.begun, place]), text)
+    return tuple(dict.fromkeys(steps.values()))

@@ -8,7 +8,6 @@ failures.
 from __future__ import annotations
 
 import enum
-import re
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from typing import NamedTuple
@@ -37,29 +36,28 @@ class Signature(NamedTuple):
     kind: Kind
     operation: str
     effect: Effect
+    cause: str = ""
+    """The title of its `Cause`, which is empty if the failure needs no interruption."""
 
     def __str__(self) -> str:
-        return " ".join(self)
+        cause = f" ({self.cause})" if self.cause else ""
+        return f"{self.kind} {self.operation} {self.effect}{cause}"
 
 
 class Trigger(enum.Enum):
-    """A trigger is the least that must happen for a bug to show."""
+    """The least that must happen for a bug to show. Its value is its name in a title."""
 
-    NOTHING = enum.auto()
-    KILL_BETWEEN_CALLS = enum.auto()
-    UNFINISHED_WRITE = enum.auto()
-    UNFINISHED_CALL = enum.auto()  # An operation stops between two of its system calls.
-    FAILED_SYNC = enum.auto()
-    RACE = enum.auto()
-    LOST_WRITE = enum.auto()  # A power cut undoes this change, because no fsync covers it.
-    LOST_NAME = enum.auto()
-    LOST_UNLINK = enum.auto()
-    LOST_RENAME = enum.auto()
-    LOST_DIRECTORY = enum.auto()
-
-
-UNSYNCED = frozenset(it for it in Trigger if it.value >= Trigger.LOST_WRITE.value)
-"""An fsync would have prevented these triggers."""
+    NOTHING = ""
+    KILL_BETWEEN_CALLS = "between two calls"
+    UNFINISHED_WRITE = "torn write to {file}"
+    UNFINISHED_CALL = "interrupted call"  # An operation stops between two of its system calls.
+    FAILED_SYNC = "failed fsync of {file}"
+    RACE = "race"
+    LOST_WRITE = "unsynced write to {file}"
+    LOST_NAME = "unsynced name of {file}"
+    LOST_UNLINK = "unsynced removal of {file}"
+    LOST_RENAME = "unsynced rename to {file}"
+    LOST_DIRECTORY = "unsynced parent directory"
 
 
 @dataclass(frozen=True)
@@ -70,9 +68,24 @@ class Cause:
     text: str = ""
     """This sentence says what has happened in the example."""
     file: str = ""
-    """This is the name of the file, without the parts that differ from run to run."""
+    """The role of the file, which is the same in every run. `roles.py` explains it."""
     system_call: str = ""
     """If the place within an operation matters, the worker was held at a call of this name."""
+
+    @property
+    def title(self) -> str:
+        return self.trigger.value.format(file=self.file)
+
+
+@dataclass(frozen=True)
+class SuggestedFix:
+    """The fsyncs that remove one cause, and the crash states that were tried with them."""
+
+    steps: tuple[str, ...]
+    crash_states: int
+    """The states are those of the scenario in which the bug was found, before it was shrunk."""
+    still_bad: int
+    """This many of them fail for another cause."""
 
 
 @dataclass(frozen=True)
@@ -94,9 +107,7 @@ class Finding:
     """These lines tell the run, call by call."""
     crashes: int = 0
     """The failure needs this many power cuts, or kills of the server."""
-    fix: tuple[str, ...] = ()
-    """With these fsyncs, none of `proof_states` crash states of the scenario is bad."""
-    proof_states: int = 0
+    fix: SuggestedFix | None = None
     file_systems: tuple[str, ...] | None = None
     """The bug was seen under the models of these file systems. It is None if none was tried."""
     others: tuple[Signature, ...] = ()
@@ -108,7 +119,7 @@ class Finding:
 
     @property
     def signature(self) -> Signature:
-        return Signature(self.kind, self.operation, self.effect)
+        return Signature(self.kind, self.operation, self.effect, self.cause.title)
 
     @property
     def signatures(self) -> tuple[Signature, ...]:
@@ -158,8 +169,3 @@ def _rank(finding: Finding) -> tuple[int, int, int, int, int, str]:
     strikes = len(finding.scenario.strikes) if finding.scenario else 0
     effect, kind = list(Effect).index(finding.effect), list(Kind).index(finding.kind)
     return effect, kind, finding.crashes, strikes, len(str(finding.scenario)), finding.name
-
-
-def role_of(path: str) -> str:
-    """Return a file's name with `*` for its numbers, which differ from run to run."""
-    return re.sub(r"(?<=^tmp)\w{8}|[0-9a-f]*\d[0-9a-f]*", "*", path.rpartition("/")[2])

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from lychgate_conformance.backend import Backend
 from lychgate_conformance.crashes import BadState, Crashes, Habit, violation_of
 from lychgate_conformance.errors import AdapterError
-from lychgate_conformance.finding import Cause, Finding, Kind, Trigger, role_of
+from lychgate_conformance.finding import Cause, Finding, Kind, Trigger
 from lychgate_conformance.judge import States, Violation
 from lychgate_conformance.options import Options
 from lychgate_conformance.play import Run, play
@@ -112,7 +112,7 @@ def finding_of(run: Run, violation: Violation, kind: Kind, name: str) -> Finding
         # A lasting failure strikes several operations, of which only one may be at fault.
         is_struck = any(it.struck and it.method == operation for it in run.history)
         operation = operation if is_struck else hit.call.method
-        cause = Cause(trigger, text, role_of(hit.system_call.path), place)
+        cause = Cause(trigger, text, run.roles.of(hit.system_call.path, hit.call.method), place)
     elif kind is Kind.KILL:
         cause = Cause(Trigger.KILL_BETWEEN_CALLS, "A worker is killed between two calls.")
     history = tuple(told(run, violation.call))

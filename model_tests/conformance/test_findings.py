@@ -19,7 +19,7 @@ REPLACE = "task:b task:a | task:a | task:c"
 
 
 def signatures(report: Report) -> list[str]:
-    return [str(it.signature) for it in report.findings]
+    return [str(finding.signature._replace(cause="")) for finding in report.findings]
 
 
 def verdict(report: Report, kind: Kind) -> Verdict:
@@ -39,8 +39,10 @@ def test_a_correct_store_passes_and_the_report_names_what_was_left_out() -> None
 def test_a_missing_fsync_is_named_and_its_fix_is_proven() -> None:
     report = run(Target(stores.ForgetsTheDirectory), Options(["power-cut"], "add-task"))
     [finding] = report.findings
-    assert finding.signature == (Kind.POWER_CUT, "add_task", Effect.LOST)
-    assert finding.fix == ("fsync the directory store before add_task returns",)
+    title = "power-cut add_task lost (unsynced rename to a file created by add_task)"
+    assert str(finding.signature) == title and finding.fix is not None
+    [step] = finding.fix.steps
+    assert step.startswith("fsync the directory store right after rename")
     assert finding.file_systems == ("ext4", "xfs", "btrfs")
 
 
@@ -75,12 +77,13 @@ def test_a_finding_is_shrunk_and_its_command_repeats_it(capsys: pytest.CaptureFi
 
 
 def test_a_known_failure_hides_no_other() -> None:
-    known = {Signature(Kind.ERROR, "add_task", Effect.LOST): "issue 12"}
+    known = {Signature(Kind.ERROR, "add_task", Effect.LOST, "interrupted call"): "issue 12"}
     options = Options(["error"], "task:a task:b | task:a done:b |", known=known)
     assert run(Target(stores.DeletesFirst), options).exit_code == 0
     report = run(Target(stores.TwoBugs), options)
     assert report.exit_code == 1
-    assert [str(it.signature) for it in report.new_findings] == ["error remove_task came-back"]
+    [new] = report.new_findings
+    assert str(new.signature) == "error remove_task came-back (interrupted call)"
     assert run(Target(stores.Folder), Options(["error"], known=known, jobs=2)).not_seen == [*known]
 
 
