@@ -6,6 +6,8 @@
 A *word* is one call. `2/dead:b*200` lets worker 2 add the dead task `b` with 200 bytes, and
 `list,limit=3` sets a field of the request. The model of the backend says which verbs there are. A
 worker opens the store by itself before a word that needs it, and `exit` and `kill` end its process.
+`fill:tasks*300` stands for the first 300 calls of the model's workload `tasks`, and
+`fill:tasks*20,skip=300` for the next 20.
 
 A *strike* says what happens while worker 1 is held before one of the system calls that it makes in
 the middle part. `str` of a scenario gives a text that `scenario` reads again.
@@ -16,12 +18,14 @@ from __future__ import annotations
 import enum
 import json
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
 Json = Any
 """`json` takes and returns such values. No static type describes them better."""
+
+FILL = "fill"
 
 _WORD = re.compile(r"(?:([1-9])/)?([a-z]+)(?::([\w+-]+))?(?:\*(\d+))?((?:,\w+=[\w.+-]+)*)")
 _STRIKE = re.compile(r"@([1-9]\d*):([a-z]+)(?:\(([^()]*)\))?")
@@ -94,6 +98,19 @@ class Scenario:
         if self.during or self.after:
             parts += [_text((*self.during, *self.strikes)), _text(self.after)]
         return " | ".join(parts).strip()
+
+
+@dataclass(frozen=True)
+class Workload:
+    """An endless series of calls by worker 1, which makes a store grow until it compacts."""
+
+    before: Words
+    words: Callable[[], Iterator[Word]]
+    after: Words
+    """These follow an interrupted compaction. They restart the store, read it, and change it."""
+    needs: frozenset[str]
+    """Without one of these methods, the store would not grow, or would keep every record."""
+    options: Mapping[str, Json] = field(default_factory=dict)
 
 
 def _text(items: tuple[object, ...]) -> str:

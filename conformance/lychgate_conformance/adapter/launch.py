@@ -8,6 +8,7 @@ signal handler of the suite, and it ends as Python does.
 from __future__ import annotations
 
 import atexit
+import functools
 import gc
 import os
 import resource
@@ -36,6 +37,7 @@ _DESCRIPTORS_MAX = 1024
 """Most systems have this limit, so a backend that leaks descriptors fails as it would there."""
 _FILE_BYTES_MAX = 2 << 30
 _BOOT_ID = b"/proc/sys/kernel/random/boot_id"
+_PR_SET_PTRACER = 0x59616D61
 _NEW_MOUNTS, _BIND, _ALL_PRIVATE = 0x20000, 0x1000, 0x44000
 
 
@@ -63,7 +65,8 @@ def become(
     try:
         _leave_the_suite(streams, channel)
         if boot:
-            _show_boot_id(boot)
+            with suppress(OSError):  # The report says so, because it asks `can_show_boot_id`.
+                _show_boot_id(boot)
         if isinstance(program, tuple):
             signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores it, and exec keeps that.
             os.execvp(program[0], program)
@@ -79,6 +82,9 @@ def become(
 
 def _leave_the_suite(streams: tuple[int, int, int], channel: socket.socket | None) -> None:
     os.setsid()  # The suite decides what Ctrl-C does to this process, and kills its whole group.
+    if sys.platform == "linux":
+        with suppress(OSError):  # Only Yama knows this call, and would keep strace from attaching.
+            libc("prctl", _PR_SET_PTRACER, os.getppid(), 0, 0, 0)
     gc.freeze()  # No object of the suite may be collected here, and close a descriptor.
     atexit._clear()
     for number in STOP_SIGNALS:
@@ -96,9 +102,22 @@ def _leave_the_suite(streams: tuple[int, int, int], channel: socket.socket | Non
             resource.setrlimit(kind, (limit, resource.getrlimit(kind)[1]))
 
 
+@functools.cache
+def can_show_boot_id() -> bool:
+    """Tell whether this machine lets a recovering process see a new boot id."""
+    with stop_signals_blocked():
+        if (child := os.fork()) == 0:
+            try:
+                _show_boot_id(1)
+                os._exit(0)
+            finally:
+                os._exit(1)
+        return os.waitpid(child, 0)[1] == 0
+
+
 def _show_boot_id(boot: int) -> None:
-    """Give this process another boot id, in a mount namespace of its own, if it may have one."""
-    with suppress(OSError), tempfile.NamedTemporaryFile("w", buffering=1) as file:
+    """Give this process another boot id, in a mount namespace of its own, or raise OSError."""
+    with tempfile.NamedTemporaryFile("w", buffering=1) as file:
         file.write(f"{boot:08x}-0000-4000-8000-000000000000\n")
         libc("unshare", _NEW_MOUNTS)
         libc("mount", None, b"/", None, _ALL_PRIVATE, None)

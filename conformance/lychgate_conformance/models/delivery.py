@@ -78,6 +78,7 @@ class Delivery:
     recovery = delivery_scenarios.RECOVERY
     essential = delivery_scenarios.ESSENTIAL
     churn = delivery_scenarios.CHURN
+    workloads = delivery_scenarios.WORKLOADS
 
     def __init__(self, capabilities: Capabilities, features: Collection[str]) -> None:
         self.capabilities = capabilities

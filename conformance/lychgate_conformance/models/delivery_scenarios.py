@@ -6,11 +6,13 @@ every way. A queue is new, in use, left behind by another process, or so small t
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import itertools
+from collections.abc import Iterator, Mapping
+from functools import partial
 from random import Random
 
 from lychgate_conformance.capabilities import Capabilities
-from lychgate_conformance.script import Scenario, Word, scenario, words
+from lychgate_conformance.script import Scenario, Word, Workload, scenario, words
 
 _HOUR_MS = 3_600_000
 LEASE_MS = 2 * _HOUR_MS
@@ -47,6 +49,29 @@ ENDING = words(f"items close 3/close 2/put:f 2/close put:g close 9/items {_drain
 RECOVERY = words(f"items claim put:r claim ack close items {_drain(1)}")
 ESSENTIAL = words("put:a claim")
 CHURN = words("put:a*50000 claim retry claim ack put:b*50000 claim ack")
+
+
+def _deliveries(size: int) -> Iterator[Word]:
+    """Yield calls that pass items of `size` bytes through the queue for ever."""
+    for number in itertools.count(1):
+        yield from words(f"put:i{number}*{size} claim ack")
+
+
+_IN_EVERY_STAGE = "put:a put:b put:c put:d claim quarantine claim claim retry"
+WORKLOADS: Mapping[str, Workload] = {
+    name: Workload(
+        words(before),
+        partial(_deliveries, size),
+        words("put:y exit items put:z"),
+        frozenset(("ack",)),
+        {"segment_bytes": 1 << 18, "segments_max": 4},  # Only a queue with `limits` gets these.
+    )
+    for name, before, size in [
+        ("items", _IN_EVERY_STAGE, 50_000),
+        ("flow", "put:a put:b", 50_000),  # No old item keeps the first segment alive.
+        ("calls", _IN_EVERY_STAGE, 0),
+    ]
+}
 
 _RANDOM_SCENARIOS = 24
 _RANDOM_WORDS = 100

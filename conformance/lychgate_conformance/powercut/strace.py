@@ -24,6 +24,7 @@ from lychgate_conformance.errors import NotTested
 
 STRING_BYTES_MAX = 64 * 1024 * 1024
 """strace truncates longer strings. A caller that needs their bytes then gets a TraceError."""
+REMEDY = "Set kernel.yama.ptrace_scope to 0, or start a container with --cap-add SYS_PTRACE."
 
 
 class RecordingError(NotTested):
@@ -54,7 +55,7 @@ def need_strace() -> None:
         [path, "-qq", "-e", "trace=none", "-o", os.devnull, "true"], capture_output=True, text=True
     )
     if tried.returncode:
-        raise NotTested(f"strace cannot trace here: {tried.stderr.strip()[:200]}")
+        raise NotTested(f"strace cannot trace here ({tried.stderr.strip()[:200]}). {REMEDY}")
 
 
 def options(

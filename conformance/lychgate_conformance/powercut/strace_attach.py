@@ -14,9 +14,11 @@ from lychgate_conformance.powercut import strace
 class Attached:
     """Holds an strace that is attached to a running process and its descendants."""
 
-    def __init__(self, pid: int, output: Path, calls: Sequence[str]) -> None:
+    def __init__(
+        self, pid: int, output: Path, calls: Sequence[str], raw: Sequence[str] = ()
+    ) -> None:
         self.output = output
-        words = strace.options(output, calls, quick=False)
+        words = strace.options(output, calls, quick=False, raw=raw)
         words.remove("-q")  # We wait for the message that says that strace is attached.
         found = family(pid)
         words += [f"--attach={it}" for it in found]
@@ -28,7 +30,9 @@ class Attached:
             said = self._process.stderr.readline()
             if "attached" not in said:
                 self.end()
-                raise NotTested(f"strace cannot attach to a running process: {said.strip()}")
+                raise NotTested(
+                    f"strace cannot attach to a running process ({said.strip()}). {strace.REMEDY}"
+                )
 
     def let_go(self) -> None:
         """Detach, and let the process go on alone. The trace is complete when this returns."""

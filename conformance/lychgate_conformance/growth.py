@@ -1,0 +1,206 @@
+"""Let a store grow until it compacts its files, and make a scenario of that call.
+
+Nobody tells the suite when a store compacts. So it runs each of the model's endless workloads, and
+notes what every call does to files. A call is *rare* if that differs from what the first calls of
+its method did: it starts a segment, writes a snapshot, or truncates a log. The scenario of a rare
+call repeats the workload up to that call, has the call as its middle part, and then restarts.
+
+Every fault repeats the whole growth, so the work has limits. They apply to a *cost* in seconds,
+which is computed from counts and not measured, so that a slow machine tests as much as a fast one.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from statistics import mode
+from typing import NamedTuple
+
+from lychgate_conformance.backend import Backend
+from lychgate_conformance.crashes import violation_of
+from lychgate_conformance.finding import Finding, Kind
+from lychgate_conformance.gate import Action, SystemCall
+from lychgate_conformance.play import Run, ending, playing
+from lychgate_conformance.script import FILL, Scenario, Word, Workload
+from lychgate_conformance.trial import finding_of, new_store
+
+GROWTH = "growth"
+"""The name of the search. The scenarios that it makes are growth-1, growth-2 and so on."""
+
+_CALL_S, _SYSTEM_CALL_S, _STORED_BYTE_S, _MOVED_BYTE_S = 200e-6, 30e-6, 12e-9, 1.5e-9
+_WORKLOAD_COST_MAX = 1.3
+"""A plain log stores about 70 MB for this cost, or takes about 4,000 small calls."""
+_CHEAP = 0.25
+"""Up to this cost, the suite also interrupts a later compaction that looks like the first."""
+_SCENARIOS_MAX = 6
+_FIRST_CALLS = 9
+_CALLS_BEFORE_RESTART = 2
+_SPARE_CALLS = 12
+_DISCARDING = frozenset((Action.TRUNCATE, Action.REPLACE, Action.DELETE))
+
+Shape = frozenset[frozenset[Action]]
+"""The actions of a call on each of its files. It has no names, because those may be random."""
+
+
+class Step(NamedTuple):
+    """One call of a workload, with the totals up to its end."""
+
+    workload: str
+    word: Word
+    method: str
+    shape: Shape
+    calls: int
+    stored_bytes: int
+    cost: float
+
+    @property
+    def actions(self) -> list[Action]:
+        return [action for action in Action if any(action in file for file in self.shape)]
+
+
+@dataclass(frozen=True)
+class RareCall:
+    """A call that has treated the files in a new way, and the scenario that interrupts it."""
+
+    step: Step
+    scenario: Scenario
+    name: str = ""
+    is_repeatable: bool = True
+    """Whether the call did the same in a second run. Otherwise no fault can be aimed at it."""
+
+
+@dataclass(frozen=True)
+class Growth:
+    """What the suite has seen while a store grew."""
+
+    rare_calls: tuple[RareCall, ...]
+    left_out: int
+    """The number of further kinds of rare call, which have got no scenario."""
+    ends: tuple[Step, ...]
+    """The last call of each workload."""
+    methods: frozenset[str]
+    """The methods that have returned."""
+
+
+def grow(backend: Backend, samples: int) -> tuple[Growth, list[Finding]]:
+    """Run the workloads. Return their rare calls, and what has gone wrong without any fault."""
+    found: list[RareCall] = []
+    ends, findings, methods = [], [], frozenset[str]()
+    for name, workload in backend.model.workloads.items():
+        run, steps = _run_workload(backend, name, workload, samples * _WORKLOAD_COST_MAX)
+        if violation := violation_of(backend, run, new_store(backend)):
+            findings.append(finding_of(run, violation, Kind.CALLS, GROWTH))
+        found += _rare_calls(workload, steps)
+        ends += steps[-1:]
+        methods |= {call.method for call in run.history if call.returned}
+    chosen = _in_order_of_interest(found, samples * _CHEAP)[: samples * _SCENARIOS_MAX]
+    rare_calls = tuple(
+        replace(rare, name=f"{GROWTH}-{number}", is_repeatable=_happens_again(backend, rare))
+        for number, rare in enumerate(chosen, 1)
+    )
+    left_out = {rare.step.shape for rare in found} - {rare.step.shape for rare in chosen}
+    return Growth(rare_calls, len(left_out), tuple(ends), methods), findings
+
+
+def _run_workload(
+    backend: Backend, name: str, workload: Workload, cost_max: float
+) -> tuple[Run, list[Step]]:
+    """Run a workload until it has cost enough or a call fails, and then read the whole store."""
+    steps: list[Step] = []
+    stored_bytes, cost = 0, 0.0
+    watched = Scenario(workload.before, (Word(1, FILL, name),), options=workload.options)
+    with playing(backend, watched) as player:
+        player.do(workload.before)
+        for count, word in enumerate(workload.words(), 1):
+            system_calls, moved_bytes = player.watch(word)
+            call = player.run.history[-1]
+            if call.code and (call.code != "unsupported" or call.method in workload.needs):
+                break
+            stored_bytes += word.size
+            cost += _CALL_S + len(system_calls) * _SYSTEM_CALL_S
+            cost += word.size * _STORED_BYTE_S + moved_bytes * _MOVED_BYTE_S
+            shape = _shape(system_calls)
+            steps.append(Step(name, word, call.method, shape, count, stored_bytes, cost))
+            if cost > cost_max:
+                break
+        player.do(ending(backend))
+    has_failed = cost <= cost_max
+    done = (*workload.before, Word(1, FILL, name, len(steps) + has_failed))
+    run = replace(player.run, scenario=Scenario(done, options=workload.options))
+    lacking = {call.method for call in run.history if call.code == "unsupported"}
+    return run, [] if lacking & workload.needs else steps
+
+
+def _shape(system_calls: Sequence[SystemCall]) -> Shape:
+    actions: defaultdict[str, set[Action]] = defaultdict(set)
+    for call in system_calls:
+        if call.action is not None:
+            actions[call.path].add(call.action)
+    return frozenset(map(frozenset, actions.values()))
+
+
+def _rare_calls(workload: Workload, steps: Sequence[Step]) -> Iterator[RareCall]:
+    """Yield the first call of each method with each unusual shape.
+
+    If it discards data, also yield the second, because that one meets what the first has left.
+    """
+    shapes: defaultdict[str, list[Shape]] = defaultdict(list)
+    for step in steps:
+        shapes[step.method].append(step.shape)
+    usual = {method: mode(own[:_FIRST_CALLS]) for method, own in shapes.items()}
+    unusual = [step for step in steps if step.shape and step.shape != usual[step.method]]
+    seen: Counter[tuple[str, Shape]] = Counter()
+    for place, step in enumerate(unusual):
+        seen[step.method, step.shape] += 1
+        if seen[step.method, step.shape] <= (2 if _discards(step) else 1):
+            # A new segment does fewer things than a compaction, so it does not count as the next.
+            later = (one for one in unusual[place + 1 :] if len(one.actions) >= len(step.actions))
+            yield RareCall(step, _scenario(workload, steps, step, next(later, None)))
+
+
+def _discards(step: Step) -> bool:
+    return not _DISCARDING.isdisjoint(step.actions)
+
+
+def _scenario(
+    workload: Workload, steps: Sequence[Step], rare: Step, again: Step | None
+) -> Scenario:
+    """Return the scenario around a rare call.
+
+    If that is cheap, the workload then goes on beyond `again`, the next such call. The files that
+    an interrupted compaction leaves may do harm only in the next one.
+    """
+    before = (*workload.before, Word(1, FILL, rare.workload, rare.calls - 1))
+    resume_at = rare.calls + _CALLS_BEFORE_RESTART
+    after = (*(step.word for step in steps[rare.calls : resume_at]), *workload.after)
+    if again and again.cost - rare.cost <= _CHEAP:
+        count = again.calls - resume_at + _SPARE_CALLS
+        after += (Word(1, FILL, rare.workload, count, (("skip", str(resume_at)),)),)
+    return Scenario(before, (rare.word,), after, workload.options)
+
+
+def _in_order_of_interest(found: Sequence[RareCall], cheap: float) -> list[RareCall]:
+    """Return the cheapest call of each shape, and then other cheap calls that discard data.
+
+    Among those, each pair of a method and a shape comes at most twice, and in only one workload.
+    """
+    firsts: dict[Shape, RareCall] = {}
+    workloads: dict[tuple[str, Shape], str] = {}
+    others = []
+    for rare in sorted(found, key=lambda rare: rare.step.cost):
+        step = rare.step
+        workload = workloads.setdefault((step.method, step.shape), step.workload)
+        if step.shape not in firsts:
+            firsts[step.shape] = rare
+        elif _discards(step) and step.cost <= cheap and step.workload == workload:
+            others.append(rare)
+    return sorted(firsts.values(), key=lambda rare: not _discards(rare.step)) + others
+
+
+def _happens_again(backend: Backend, rare: RareCall) -> bool:
+    system_calls: list[SystemCall] = []
+    with playing(backend, rare.scenario) as player:
+        player.do(rare.scenario.before)
+        system_calls, _ = player.watch(rare.step.word)
+    return _shape(system_calls) == rare.step.shape
