@@ -5,6 +5,7 @@
     c_adapter.c         such a store and adapter in C: cc -O2 -o c_adapter c_adapter.c
     node_queue.mjs      a delivery queue on a log, with its adapter, in Node.js
     sqlite_queue.py     a delivery queue on SQLite
+    postgres_claims.py  a task store on PostgreSQL whose workers claim their tasks
     plain_sqlite.py     a key-value store and a plain queue on SQLite
     third_party/        adapters for the stores that docs/results.md compares
 

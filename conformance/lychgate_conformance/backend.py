@@ -17,6 +17,7 @@ from pathlib import Path
 from unittest import mock
 
 from lychgate_conformance.adapter.launch import Program
+from lychgate_conformance.adapter.queue_check import QueueCheck
 from lychgate_conformance.adapter.resolve import place_of, resolve
 from lychgate_conformance.adapter.served import ServerCommand, ServerPlace
 from lychgate_conformance.adapter.worker import CALL_LIMIT_S, Worker
@@ -72,6 +73,8 @@ class Backend:
         """While this is set, each run starts the server here, and records the server's files."""
         self.fixed_paths: set[str] = set()
         """Every new store has these paths, so nothing in them is random."""
+        self.queue: QueueCheck | None = None
+        """What `Queue` makes of a task store in Python, once the suite has opened one."""
         self._program = target.program
         self._idle: defaultdict[tuple[bool, int], list[Worker]] = defaultdict(list)
         self._unreaped: deque[Worker] = deque()

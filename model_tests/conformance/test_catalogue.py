@@ -55,6 +55,8 @@ def mutant_of(*lines: str) -> Mutant:
 @pytest.mark.parametrize("mutant", catalogue().values(), ids=catalogue())
 def test_every_mutant_fits_its_source(mutant: Mutant) -> None:
     assert mutant.edits
+    if "examples.postgres_claims" in mutant.places:
+        pytest.importorskip("psycopg")
     if mutant.program:
         assert mutant.source(mutant.backend)
     else:

@@ -10,6 +10,7 @@ import pytest
 from dev.chapters.chapter import switches
 from dev.cli import main as dev
 from lychgate_conformance.mutants import Mutant, catalogue
+from lychgate_tools.sql_server import missing_server, server_for
 from lychgate_tools.ui import ExitCode
 from mutants import trial
 
@@ -23,7 +24,10 @@ def test_the_suite_catches_a_mutant(mutant: Mutant) -> None:
     """If a scenario has changed, `./dev mutants --search NAME` finds the new note."""
     if program := trial.missing_program(mutant):
         pytest.skip(f"{program} is not installed")
-    assert trial.problem(mutant) == ""
+    if why := missing_server(mutant.backend):
+        pytest.skip(why)
+    with server_for(mutant.backend):
+        assert trial.problem(mutant) == ""
 
 
 def test_every_mutant_names_a_check() -> None:

@@ -26,7 +26,6 @@ import pytest
 from lychgate import Disk, StorageError
 from lychgate.core.lines import seal
 from lychgate.disk.names import dead_data_name, wal_name
-from lychgate_conformance.backends import disk_worker
 
 pytestmark = pytest.mark.slow
 
@@ -50,10 +49,10 @@ with Disk(sys.argv[1]) as store:
 WORK = """
 import json, sys
 from lychgate import Disk
-from lychgate_conformance.backends import disk_worker
+from lychgate import Disk
 kind, path = sys.argv[1:]
 if kind == "open":
-    store = disk_worker.Disk(path)
+    store = Disk(path)
     found = len(store.pending_tasks())
 else:
     store = Disk(path)
@@ -173,7 +172,7 @@ def test_fifty_processes_and_half_of_them_killed(
     acknowledged = {
         kind: {line[5:] for line in lines if line.startswith(kind)} for kind in ("task", "dead")
     }
-    with disk_worker.Disk(tmp_path) as store:
+    with Disk(tmp_path) as store:
         tasks = {found[0] for found in store.pending_tasks()}
         dead = {found.task_id for found in store.list_dead_tasks()}
     lost = len(acknowledged["task"] - tasks) + len(acknowledged["dead"] - dead)
@@ -193,7 +192,7 @@ def test_a_full_disk(tmp_path: Path, record_property: Callable[[str, object], No
     try:
         filler = tmp_path / "filler"
         filler.write_bytes(bytes(1_000_000))
-        with disk_worker.Disk(tmp_path / "store") as store:
+        with Disk(tmp_path / "store") as store:
             tasks, dead = set[str](), set[str]()
             with pytest.raises(StorageError) as full:
                 while True:
@@ -207,7 +206,7 @@ def test_a_full_disk(tmp_path: Path, record_property: Callable[[str, object], No
             filler.unlink()
             tasks.add(store.add_task("after"))
             assert store.remove_dead_tasks(sorted(dead)[:3]) == 3
-        with disk_worker.Disk(tmp_path / "store") as store:
+        with Disk(tmp_path / "store") as store:
             lost = len(tasks - {found[0] for found in store.pending_tasks()})
             left = {found.task_id for found in store.list_dead_tasks()}
         lost += len(set(sorted(dead)[3:]) - left)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from lychgate import Backend, Disk, ManualClock, Memory, Queue, Refused, Registry
+from lychgate import Disk, ManualClock, Memory, Queue, Refused, Registry
 
 
 @pytest.mark.parametrize("on_disk", [False, True])
@@ -21,7 +21,7 @@ def test_a_test_moves_the_clock(tmp_path: Path, on_disk: bool) -> None:
 
     clock = ManualClock()
     began = clock.now()
-    backend: Backend = Disk(tmp_path) if on_disk else Memory()
+    backend = Disk(tmp_path) if on_disk else Memory()
     with Queue(backend, registry=registry, clock=clock) as queue:
         queue.enqueue(remind, "ada", delay=3600)
         for seconds in (0, 3599, 1, 10, 1, 1e6):

@@ -149,7 +149,9 @@ def test_an_unreadable_row_becomes_a_dead_task(make: MakeSql, url: str) -> None:
 
 
 def test_concurrent_claims_are_disjoint(make: MakeSql) -> None:
-    make().add_tasks([(n, 1.0 + n % 7) for n in range(200)])
+    producer = make()
+    for number in range(200):
+        producer.add_task(number, 1.0 + number % 7)
     workers = [make(batch_size=7) for _ in range(4)]
     seen: list[str] = []
 

@@ -16,6 +16,7 @@ from typing import Any
 import pytest
 
 from lychgate import ConfigError, Nil, Queue, Refused, Registry, Sql, aio
+from lychgate.clock import SystemClock
 from lychgate.queue.store import NewTask
 from sql.database import ask, do
 from sql.database import connect_as_application as connect
@@ -89,11 +90,11 @@ def test_a_kill_at_every_statement(shop: str) -> None:
 def test_a_batch_is_one_transaction(shop: str) -> None:
     """The backend stores all tasks of a batch, or none (Q4, D41)."""
     with Sql(shop) as backend:
-        ids = backend.add_tasks([(1, None), (2, None), (3, 1e12)])
+        store = backend.as_store(SystemClock())
+        store.put([NewTask("a", 1), NewTask("b", 2), NewTask("c", 3, 1e12)])
         with pytest.raises(Refused):
-            backend.add_tasks([(4, None), (object(), None)])
-        assert backend.add_tasks([]) == []
-        assert sorted(it[:2] for it in backend.pending_tasks()) == [(ids[0], 1), (ids[1], 2)]
+            store.put([NewTask("d", 4), NewTask("e", object())])
+        assert sorted(task[:2] for task in backend.pending_tasks()) == [("a", 1), ("b", 2)]
         assert len(ask(shop, "SELECT id FROM lychgate_tasks")) == 3
 
 

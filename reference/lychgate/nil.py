@@ -5,8 +5,9 @@ It accepts any options, so that a configuration can switch to it without further
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from itertools import count
+from typing import ClassVar
 
 from lychgate.backend import PendingTask
 from lychgate.records import DeadTask
@@ -14,6 +15,14 @@ from lychgate.records import DeadTask
 
 class Nil:
     """Has the methods of `Disk`, but stores nothing. Its ids are unique within the object."""
+
+    capabilities: ClassVar[Mapping[str, object]] = {
+        "survives_restart": False,
+        "survives_process_kill": False,
+        "multi_process": False,
+        "multi_thread": True,
+        "fork_safe": True,
+    }
 
     def __init__(self, **options: object) -> None:
         self._ids = count(1)

@@ -15,6 +15,7 @@ from typing import NamedTuple
 from dev.parallel import each
 from lychgate_conformance.mutants import catalogue
 from lychgate_tools.options import positive
+from lychgate_tools.sql_server import missing_server, server_for
 from lychgate_tools.ui import ExitCode, Progress, named, print_json, table
 from mutants import trial
 
@@ -71,8 +72,12 @@ def _try(name: str, searches: bool) -> Result:
     mutant = catalogue()[name]
     if program := trial.missing_program(mutant):
         return Result(name, NOT_TRIED, f"{program} is not installed")
+    if why := missing_server(mutant.backend):
+        return Result(name, NOT_TRIED, why)
     if searches:
-        catch = trial.search(mutant)
+        with server_for(mutant.backend):
+            catch = trial.search(mutant)
         return Result(name, CAUGHT, str(catch)) if catch else Result(name, MISSED, "nothing failed")
-    problem = trial.problem(mutant)
+    with server_for(mutant.backend):
+        problem = trial.problem(mutant)
     return Result(name, MISSED if problem else CAUGHT, problem or mutant.notes["suite"])

@@ -4,7 +4,8 @@ worker           is one adapter process, as the suite sees it
 launch           turns a forked child into that process
 replies, schema  check what an adapter says
 python_adapter   speaks the protocol for any Python object with the seven methods
-plain_store      makes such an object of a key-value store or a plain queue
+queue_check      lets that adapter say whether `Queue` accepts the object
+plain_store      makes a backend of a key-value store or a plain queue
 resolve          finds a Python backend by its name
 served, warden   start and stop the server of `--server`
 """

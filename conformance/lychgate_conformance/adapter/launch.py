@@ -24,6 +24,7 @@ from typing import NoReturn
 
 from lychgate_conformance import gate
 from lychgate_conformance.adapter.python_adapter import Adapter, serve
+from lychgate_conformance.adapter.queue_check import CheckingAdapter
 from lychgate_conformance.adapter.resolve import Factory, resolve
 from lychgate_conformance.errors import SuiteError
 from lychgate_conformance.procfs import libc
@@ -70,7 +71,7 @@ def become(
         if isinstance(program, tuple):
             signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores it, and exec keeps that.
             os.execvp(program[0], program)
-        _serve_and_exit(Adapter(resolve(program), {}))
+        _serve_and_exit(CheckingAdapter(resolve(program), {}))
         code = 0
     except (SuiteError, OSError) as error:
         os.write(2, f"{error}\n".encode(errors="replace"))

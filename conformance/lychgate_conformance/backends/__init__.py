@@ -1,6 +1,5 @@
 """These are the built-in backends of `lychgate conform`, and an example to copy.
 
-disk_worker.py      the backend `disk`
 sql_store.py        the backends `sqlite`, `postgres` and `mariadb`
 delivery_queue.py   the backend `delivery`
 sqlite_store.py     a small task store on SQLite

@@ -6,7 +6,7 @@ import fcntl
 import os
 from contextlib import suppress
 
-from lychgate_conformance.backends.disk_worker import Disk
+from lychgate import Disk
 
 
 def is_wal(name: str, prefix: str) -> bool:

@@ -5,51 +5,54 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Callable, Iterable
 
+from lychgate.backend import DeadRecord, id_and_context
 from lychgate.errors import Refused
 from lychgate.queue.errors import NotRetriable, Unloadable
 from lychgate.queue.job import Job, from_json, to_json
 from lychgate.queue.store import NewTask, Store
-from lychgate.records import Codec, DeadTask, encode_value
+from lychgate.records import Codec, encode_value
 
 _BATCH_MIN = 100
 
 
-def successor(dead: DeadTask, now: float, codec: Codec | None) -> NewTask:
+def successor(dead: DeadRecord, now: float, codec: Codec | None) -> NewTask:
     """Return the task that does the work of a dead one, or raise NotRetriable.
 
     Its id is derived from the dead task, so that two operators who retry it agree on one id. It
     remembers the old key without holding it, because a waiting task with that key would otherwise
     suppress it.
     """
+    dead_id, context = id_and_context(dead)
     try:
-        job = from_json(dead.context)
-        fresh = Job(job.task, job.args, job.kwargs, now, retry_of=str(dead.task_id), key=job.key)
+        job = from_json(context)
+        fresh = Job(job.task, job.args, job.kwargs, now, retry_of=str(dead_id), key=job.key)
         value = to_json(fresh)
         if codec is not None:
             encode_value(codec, value)  # One value that is refused must not stop a whole batch.
     except (Unloadable, Refused) as error:
-        raise NotRetriable(f"the dead task {dead.task_id!r} cannot run: {error}") from error
-    identity = ascii((dead.task_id, job.enqueued_at, job.task, job.args, job.kwargs))
+        raise NotRetriable(f"the dead task {dead_id!r} cannot run: {error}") from error
+    identity = ascii((dead_id, job.enqueued_at, job.task, job.args, job.kwargs))
     return NewTask(f"retry-{hashlib.sha256(identity.encode()).hexdigest()[:32]}", value)
 
 
 def retry_all(
     store: Store,
-    dead_tasks: Iterable[DeadTask],
-    successor_of: Callable[[DeadTask], NewTask],
+    dead_tasks: Iterable[DeadRecord],
+    successor_of: Callable[[DeadRecord], NewTask],
     skipped: Callable[[NotRetriable], None],
 ) -> dict[str, str]:
     """Retry dead tasks, and return the new id of each. One that cannot run stays dead."""
     successors: dict[str, dict[str, NewTask]] = {}
     staying: set[str] = set()
     for dead in dead_tasks:
+        dead_id, _ = id_and_context(dead)
         try:
             task = successor_of(dead)
         except NotRetriable as error:
             skipped(error)
-            staying.add(dead.task_id)  # Removing its id would drop this record as well.
+            staying.add(dead_id)  # Removing its id would drop this record as well.
         else:
-            successors.setdefault(dead.task_id, {})[task.task_id] = task
+            successors.setdefault(dead_id, {})[task.task_id] = task
     dead_ids = [dead_id for dead_id in successors if dead_id not in staying]
     new_ids = {dead_id: list(successors[dead_id])[-1] for dead_id in dead_ids}
     while dead_ids:

@@ -10,10 +10,10 @@ a queue. Such a caller names a claim only by its task, so the layer remembers th
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Self, TypeVar
+from typing import ClassVar, Self, TypeVar
 
 from lychgate.backend import ClaimLost, Depth, PendingTask
 from lychgate.clock import Clock, SystemClock
@@ -83,6 +83,15 @@ class Sql:
 
     The design follows the SQL backend that was proposed for the framework Rage.
     """
+
+    capabilities: ClassVar[Mapping[str, object]] = {
+        "fsync_policy": "always",
+        "pending_scope": "claimed",
+        "atomic_handoff": True,
+        "any_text": False,  # An id has at most 255 bytes.
+        "multi_thread": True,
+        "fork_safe": True,
+    }
 
     def __init__(
         self,
@@ -164,11 +173,6 @@ class Sql:
             if is_claimed and not is_retry:
                 caller.tokens[row.id] = 1
         return new.task_id
-
-    def add_tasks(self, tasks: Iterable[tuple[object, float | None]]) -> list[str]:
-        """Store tasks, each with its due time, in one transaction. Any worker may claim them."""
-        new = [NewTask(self._ids.next(), task, publish_at) for task, publish_at in tasks]
-        return [str(receipt) for receipt in self._store.put(new)]
 
     def remove_task(self, task_id: str) -> None:
         """Remove a task, if it exists. Raise ClaimLost if another worker has claimed it."""
