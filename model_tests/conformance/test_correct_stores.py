@@ -35,6 +35,7 @@ def assert_passed(report: Report) -> None:
         ("mutants.stores.unusual:Header", "add-dead"),
         ("mutants.stores.unusual:WriterThread", "add-dead"),
         ("mutants.stores.unusual:OneByOne", "remove-large"),
+        ("mutants.stores.unusual:TakesToRead", "dead:a | dead:b list | list"),
         ("mutants.stores.remote:RemoteStore", "add-dead"),
         ("mutants.stores.remote:RemoteStore", "task:a,task=opaque task:b"),
         ("mutants.stores.log_queue:LogQueue", "claim-and-ack"),

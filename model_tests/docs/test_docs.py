@@ -10,6 +10,7 @@ The tests treat the code blocks of a page as follows:
 
 from __future__ import annotations
 
+import inspect
 import re
 import shlex
 import subprocess
@@ -228,6 +229,10 @@ def test_facade_is_in_the_guide() -> None:
     guide = _text("guide.md")
     for name in (*vars(Backend), "tick", "sync", "stats", "close"):
         assert name.startswith("_") or f"| `{name}(" in guide, name
+
+
+def test_the_guide_for_authors_quotes_the_contract() -> None:
+    assert inspect.getsource(Backend).removeprefix("@runtime_checkable\n") in _text("backends.md")
 
 
 def _counters() -> set[str]:

@@ -3,8 +3,9 @@
 (* durable, and returns.  It may also fail at any stage, and its caller cannot tell at      *)
 (* which.  Callers see only the calls that begin, return and fail, and the power cuts.      *)
 (* The module knows only whether a record is there.  README.md says what that leaves out.   *)
-CONSTANTS Callers, Tasks
-ASSUME Callers # {} /\ Tasks # {}
+CONSTANTS Callers, Tasks,
+          AtomicHandoff  \* The add of a dead task also removes the pending one.
+ASSUME Callers # {} /\ Tasks # {} /\ AtomicHandoff \in BOOLEAN
 
 Records == {"pending", "dead"} \X Tasks
 Ops     == {"add", "remove", "find"}
@@ -13,40 +14,41 @@ Calls   == [stage : Stages, op : Ops, record : Records, found : BOOLEAN]
 Idle    == [stage |-> "idle"]
 
 VARIABLES visible,  \* the records that a call finds now
-          must,     \* the records that every power cut keeps
-          may,      \* the records that a power cut can leave
+          images,   \* the sets of records that a power cut can leave
           call      \* for each caller: its call, or Idle
-vars == <<visible, must, may, call>>
+vars == <<visible, images, call>>
 
-TypeOK == /\ must \subseteq visible /\ visible \subseteq may /\ may \subseteq Records
+TypeOK == /\ visible \in images /\ images \subseteq SUBSET Records
           /\ call \in [Callers -> Calls \cup {Idle}]
 
-Init == visible = {} /\ must = {} /\ may = {} /\ call = [c \in Callers |-> Idle]
+Init == visible = {} /\ images = {{}} /\ call = [c \in Callers |-> Idle]
 
 \* A caller makes one call at a time.
 Begin(c, op, r) ==
   /\ call[c] = Idle
   /\ call' = [call EXCEPT ![c] = [stage |-> "begun", op |-> op, record |-> r, found |-> FALSE]]
-  /\ UNCHANGED <<visible, must, may>>
+  /\ UNCHANGED <<visible, images>>
+
+Added(c)   == IF call[c].op = "add" THEN {call[c].record} ELSE {}
+Removed(c) == IF call[c].op = "remove" THEN {call[c].record}
+              ELSE {"pending"} \X {t \in Tasks : AtomicHandoff /\ <<"dead", t>> \in Added(c)}
+Changed(c, records) == (records \ Removed(c)) \cup Added(c)
 
 \* A call takes effect in one step.  Others see its change, but a power cut may still undo it.
+\* It undoes all of the change or nothing, so it never leaves half of a handoff.
 TakeEffect(c) ==
   /\ call[c].stage = "begun"
   /\ call' = [call EXCEPT ![c].stage = "visible", ![c].found = call[c].record \in visible]
-  /\ visible' = CASE call[c].op = "add"    -> visible \cup {call[c].record}
-                  [] call[c].op = "remove" -> visible \ {call[c].record}
-                  [] call[c].op = "find"   -> visible
-  /\ must' = must \cap visible'
-  /\ may'  = may \cup visible'
+  /\ visible' = Changed(c, visible)
+  /\ images' = images \cup {Changed(c, image) : image \in images}
 
-\* An add or a removal makes its record durable, even if it has changed nothing.  A find does
+\* An add or a removal makes its records durable, even if it has changed nothing.  A find does
 \* not: a record whose add was never acknowledged can be found, and vanish at a power cut.
 Persist(c) ==
   /\ call[c].stage = "visible"
   /\ call' = [call EXCEPT ![c].stage = "durable"]
-  /\ LET settled == IF call[c].op = "find" THEN {} ELSE {call[c].record}
-     IN  /\ must' = must \cup (settled \cap visible)
-         /\ may'  = may \ (settled \ visible)
+  /\ LET settled == Added(c) \cup Removed(c)
+     IN  images' = {image \in images : image \cap settled = visible \cap settled}
   /\ UNCHANGED visible
 
 \* Only a durable call is acknowledged.  So an acknowledged add stays until a removal takes
@@ -54,19 +56,18 @@ Persist(c) ==
 Return(c) ==
   /\ call[c].stage = "durable"
   /\ call' = [call EXCEPT ![c].stage = "returned"]
-  /\ UNCHANGED <<visible, must, may>>
+  /\ UNCHANGED <<visible, images>>
 
 \* The calls of `cs` end, and do nothing afterwards.  One that has not returned has failed: it
 \* has raised an error, or its process has died.
 End(cs) ==
   /\ call' = [c \in Callers |-> IF c \in cs THEN Idle ELSE call[c]]
-  /\ UNCHANGED <<visible, must, may>>
+  /\ UNCHANGED <<visible, images>>
 
-\* A power cut ends all calls, and decides each record that was in doubt.
+\* A power cut ends all calls, and decides each change that was in doubt.
 PowerCut ==
-  /\ visible' \in {must \cup kept : kept \in SUBSET may}
-  /\ must' = visible'
-  /\ may'  = visible'
+  /\ visible' \in images
+  /\ images' = {visible'}
   /\ call' = [c \in Callers |-> Idle]
 
 Next == \/ \E c \in Callers, op \in Ops, r \in Records : Begin(c, op, r)

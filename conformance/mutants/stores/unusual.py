@@ -97,3 +97,17 @@ class OneByOne(Durable):
                 rows.remove(row)
                 self.replace(self.dead, rows)
         return len({row["task_id"] for row in gone})
+
+
+class TakesToRead(Durable):
+    """A store that can list its dead tasks only by taking them out and putting them back."""
+
+    capabilities = {**Durable.capabilities, "passive_reads": False}
+
+    def list_dead_tasks(self, limit: int | None = None, offset: int = 0) -> list[Any]:
+        with self.locked():
+            rows = self.rows(self.dead)
+            self.replace(self.dead, [])
+        with self.locked():
+            self.replace(self.dead, rows)
+        return super().list_dead_tasks(limit, offset)
