@@ -26,14 +26,16 @@ from lychgate_conformance.script import FILL, Scenario, Word, Workload
 from lychgate_conformance.trial import finding_of, new_store
 
 GROWTH = "growth"
-"""The name of the search. The scenarios that it makes are growth-1, growth-2 and so on."""
+"""The name of the search. `growth-tasks` names one workload, and `growth-tasks-9` its call 9."""
 
 _CALL_S, _SYSTEM_CALL_S, _STORED_BYTE_S, _MOVED_BYTE_S = 200e-6, 30e-6, 12e-9, 1.5e-9
 _WORKLOAD_COST_MAX = 1.3
 """A plain log stores about 70 MB for this cost, or takes about 4,000 small calls."""
 _CHEAP = 0.25
 """Up to this cost, the suite also interrupts a later compaction that looks like the first."""
-_SCENARIOS_MAX = 6
+_SHAPES_MAX = 6
+_SCENARIOS_MIN = 4
+"""If a store has fewer shapes of rare call than this, some shapes get a second scenario."""
 _FIRST_CALLS = 9
 _CALLS_BEFORE_RESTART = 2
 _SPARE_CALLS = 12
@@ -65,9 +67,12 @@ class RareCall:
 
     step: Step
     scenario: Scenario
-    name: str = ""
     is_repeatable: bool = True
     """Whether the call did the same in a second run. Otherwise no fault can be aimed at it."""
+
+    @property
+    def name(self) -> str:
+        return f"{GROWTH}-{self.step.workload}-{self.step.calls}"
 
 
 @dataclass(frozen=True)
@@ -83,21 +88,28 @@ class Growth:
     """The methods that have returned."""
 
 
-def grow(backend: Backend, samples: int) -> tuple[Growth, list[Finding]]:
+def is_within(name: str, selection: str) -> bool:
+    """Tell whether the option `--scenario` selects a workload or a scenario, or a part of it."""
+    pairs = zip(name.split("-"), (selection or GROWTH).split("-"), strict=False)
+    return all(ours == selected for ours, selected in pairs)
+
+
+def grow(backend: Backend, selection: str, samples: int) -> tuple[Growth, list[Finding]]:
     """Run the workloads. Return their rare calls, and what has gone wrong without any fault."""
     found: list[RareCall] = []
     ends, findings, methods = [], [], frozenset[str]()
     for name, workload in backend.model.workloads.items():
+        if not is_within(f"{GROWTH}-{name}", selection):
+            continue
         run, steps = _run_workload(backend, name, workload, samples * _WORKLOAD_COST_MAX)
         if violation := violation_of(backend, run, new_store(backend)):
-            findings.append(finding_of(run, violation, Kind.CALLS, GROWTH))
+            findings.append(finding_of(run, violation, Kind.CALLS, f"{GROWTH}-{name}"))
         found += _rare_calls(workload, steps)
         ends += steps[-1:]
         methods |= {call.method for call in run.history if call.returned}
-    chosen = _in_order_of_interest(found, samples * _CHEAP)[: samples * _SCENARIOS_MAX]
+    chosen = _sample([rare for rare in found if is_within(rare.name, selection)], samples)
     rare_calls = tuple(
-        replace(rare, name=f"{GROWTH}-{number}", is_repeatable=_happens_again(backend, rare))
-        for number, rare in enumerate(chosen, 1)
+        replace(rare, is_repeatable=_happens_again(backend, rare)) for rare in chosen
     )
     left_out = {rare.step.shape for rare in found} - {rare.step.shape for rare in chosen}
     return Growth(rare_calls, len(left_out), tuple(ends), methods), findings
@@ -180,7 +192,7 @@ def _scenario(
     return Scenario(before, (rare.word,), after, workload.options)
 
 
-def _in_order_of_interest(found: Sequence[RareCall], cheap: float) -> list[RareCall]:
+def _sample(found: Sequence[RareCall], samples: int) -> list[RareCall]:
     """Return the cheapest call of each shape, and then other cheap calls that discard data.
 
     Among those, each pair of a method and a shape comes at most twice, and in only one workload.
@@ -193,9 +205,11 @@ def _in_order_of_interest(found: Sequence[RareCall], cheap: float) -> list[RareC
         workload = workloads.setdefault((step.method, step.shape), step.workload)
         if step.shape not in firsts:
             firsts[step.shape] = rare
-        elif _discards(step) and step.cost <= cheap and step.workload == workload:
+        elif _discards(step) and step.cost <= samples * _CHEAP and step.workload == workload:
             others.append(rare)
-    return sorted(firsts.values(), key=lambda rare: not _discards(rare.step)) + others
+    chosen = sorted(firsts.values(), key=lambda rare: not _discards(rare.step))
+    room = max(0, samples * _SCENARIOS_MIN - len(chosen))
+    return chosen[: samples * _SHAPES_MAX] + others[:room]
 
 
 def _happens_again(backend: Backend, rare: RareCall) -> bool:

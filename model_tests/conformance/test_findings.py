@@ -168,5 +168,7 @@ def test_a_call_that_sleeps_for_ever_hangs() -> None:
 @pytest.mark.slow
 @needs_strace
 def test_the_rare_call_of_a_long_history_is_interrupted() -> None:
-    report = run(Target(stores.RarelyCareless), Options(["power-cut"], "growth", shrinks=False))
+    report = run(
+        Target(stores.RarelyCareless), Options(["power-cut"], "growth-calls", shrinks=False)
+    )
     assert signatures(report) == ["power-cut remove_task came-back"]

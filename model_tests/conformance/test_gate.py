@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -11,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from conformance.languages import needs_strace
 from lychgate_conformance import Target
 from lychgate_conformance.play import Run, play
 from lychgate_conformance.script import scenario
@@ -98,3 +100,48 @@ def test_others_act_within_the_call_of_a_worker_that_is_then_killed() -> None:
     first, second = (it for it in history if it.method == "remove_dead_tasks")
     assert first.begun < second.begun < second.ended < first.ended
     assert first.reply is None and first.struck and second.result == 64 and second.overlaps
+
+
+def test_the_write_after_a_short_one_is_whole() -> None:
+    assert results(played("open | drop:append @1:short | drop:append")) == [50, 100]
+
+
+def conform_in_a_container(*arguments: str) -> subprocess.CompletedProcess[str]:
+    """Run `lychgate conform` where pidfd_getfd and unshare are denied, as they are in Docker."""
+    program = """
+import ctypes, os, struct, sys
+from lychgate_tools.cli import main
+unshare = 272 if os.uname().machine == "x86_64" else 97
+code = [(0x20, 0, 0, 0), (0x15, 1, 0, 438), (0x15, 0, 1, unshare)]  # If the number is one of these,
+code += [(6, 0, 0, 0x50001), (6, 0, 0, 0x7FFF0000)]  # return EPERM, and otherwise allow the call.
+text = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *line) for line in code))
+prctl = ctypes.CDLL(None).prctl
+assert prctl(38, 1, 0, 0, 0) == 0  # PR_SET_NO_NEW_PRIVS
+assert prctl(22, 2, struct.pack("HP", len(code), ctypes.addressof(text)), 0, 0) == 0
+sys.exit(main(["conform", *sys.argv[1:]]))
+"""
+    environment = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)}
+    command = [sys.executable, "-c", program, *arguments]
+    return subprocess.run(command, capture_output=True, text=True, env=environment)
+
+
+def test_an_append_is_torn_in_a_container() -> None:
+    done = conform_in_a_container(
+        "--mutant=no-repair", "--only=kill", "--scenario=dead:a | dead:b | dead:c"
+    )
+    assert done.returncode == 1 and "The dead task 'c' is lost." in done.stdout
+
+
+def test_a_fault_that_a_container_forbids_is_not_tested() -> None:
+    done = conform_in_a_container(
+        "mutants.stores.segments:Segments", "--only=error", "--scenario=task*9000 close | open |"
+    )
+    assert done.returncode == 2 and "--cap-add SYS_PTRACE" in done.stdout
+
+
+@needs_strace
+def test_the_report_says_that_the_boot_id_has_stayed_in_a_container() -> None:
+    done = conform_in_a_container(
+        "mutants.stores.segments:Segments", "--only=power-cut", "--scenario=open | sync |"
+    )
+    assert "A new boot id after a power cut was not tested" in done.stdout

@@ -1,0 +1,50 @@
+"""The suite finds the calls in which a growing store compacts, and says how far it has looked.
+
+The mutants of `segments.txt`, and `rotation-deletes-first`, show that it finds bugs in those calls.
+"""
+
+from __future__ import annotations
+
+import sys
+from itertools import islice
+
+import pytest
+
+from conformance import small_stores
+from lychgate_conformance import Options, Target, run
+from lychgate_conformance.gate import Action
+from lychgate_conformance.play import play
+from lychgate_conformance.report.data import as_json
+from lychgate_conformance.report.text import as_text
+from lychgate_conformance.script import scenario
+from lychgate_conformance.suite import opened
+from mutants.stores.segments import SEGMENT_BYTES, SEGMENTS_MAX, Segments
+
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has seccomp")
+
+
+def test_each_new_step_of_a_store_gets_a_scenario_at_its_size() -> None:
+    report = run(Target(Segments), Options(["calls"], "growth-tasks"))
+    assert report.exit_code == 0 and report.growth is not None
+    rare_calls = report.growth.rare_calls
+    segment, first, second, *_ = sorted((rare.step for rare in rare_calls), key=lambda s: s.calls)
+    assert segment.actions == [Action.CREATE, Action.WRITE, Action.SYNC]
+    assert segment.stored_bytes == pytest.approx(SEGMENT_BYTES, rel=0.25)
+    assert first.stored_bytes == pytest.approx(SEGMENT_BYTES * SEGMENTS_MAX, rel=0.25)
+    assert Action.RENAME in first.actions and Action.REPLACE in second.actions
+    assert "after 1.2 MB, add_task creates, writes, syncs, renames and deletes" in as_text(report)
+    printed = [scenario(rare["scenario"]) for rare in as_json(report)["growth"]["rare_calls"]]
+    assert printed == [rare.scenario for rare in rare_calls]
+
+
+def test_without_a_compaction_the_report_says_how_to_reach_one() -> None:
+    report = run(Target(small_stores.Folder), Options(["kill"], "growth-tasks"))
+    assert report.exit_code == 2
+    assert "met no compaction within" in as_text(report) and "lower its limit" in as_text(report)
+
+
+def test_a_workload_can_be_played_in_parts() -> None:
+    with opened(Target(Segments)) as backend:
+        history = play(backend, scenario("fill:dead*5 fill:dead*4,skip=5")).history
+        whole = list(islice(backend.model.workloads["dead"].words(), 9))
+    assert [call.word for call in history[1:10]] == whole
