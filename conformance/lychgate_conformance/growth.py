@@ -14,6 +14,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
+from itertools import islice
 from statistics import mode
 from typing import NamedTuple
 
@@ -33,12 +34,13 @@ _WORKLOAD_COST_MAX = 1.3
 """A plain log stores about 70 MB for this cost, or takes about 4,000 small calls."""
 _CHEAP = 0.25
 """Up to this cost, the suite also interrupts a later compaction that looks like the first."""
+_NEAR = 0.35
+"""A scenario goes on through the next compaction if that is at most this cost away."""
 _SHAPES_MAX = 6
 _SCENARIOS_MIN = 4
 """If a store has fewer shapes of rare call than this, some shapes get a second scenario."""
 _FIRST_CALLS = 9
 _CALLS_BEFORE_RESTART = 2
-_SPARE_CALLS = 12
 _DISCARDING = frozenset((Action.TRUNCATE, Action.REPLACE, Action.DELETE))
 
 Shape = frozenset[frozenset[Action]]
@@ -168,7 +170,7 @@ def _rare_calls(workload: Workload, steps: Sequence[Step]) -> Iterator[RareCall]
         if seen[step.method, step.shape] <= (2 if _discards(step) else 1):
             # A new segment does fewer things than a compaction, so it does not count as the next.
             later = (one for one in unusual[place + 1 :] if len(one.actions) >= len(step.actions))
-            yield RareCall(step, _scenario(workload, steps, step, next(later, None)))
+            yield RareCall(step, _scenario(workload, steps, step, list(islice(later, 2))))
 
 
 def _discards(step: Step) -> bool:
@@ -176,19 +178,26 @@ def _discards(step: Step) -> bool:
 
 
 def _scenario(
-    workload: Workload, steps: Sequence[Step], rare: Step, again: Step | None
+    workload: Workload, steps: Sequence[Step], rare: Step, later: Sequence[Step]
 ) -> Scenario:
-    """Return the scenario around a rare call.
+    """Return the scenario around a rare call. `later` has the next two such calls, if any.
 
-    If that is cheap, the workload then goes on beyond `again`, the next such call. The files that
-    an interrupted compaction leaves may do harm only in the next one.
+    What an interrupted compaction leaves may spoil the next one, so the workload goes on if that is
+    cheap. A further compaction could repair the harm. So the store is read after two fifths of the
+    usual distance, in case it tries again soon, and then shortly before a third would be due.
     """
+
+    def fill(start: int, end: int) -> Word:
+        return Word(1, FILL, rare.workload, max(0, end - start), (("skip", str(start)),))
+
     before = (*workload.before, Word(1, FILL, rare.workload, rare.calls - 1))
     resume_at = rare.calls + _CALLS_BEFORE_RESTART
     after = (*(step.word for step in steps[rare.calls : resume_at]), *workload.after)
-    if again and again.cost - rare.cost <= _CHEAP:
-        count = again.calls - resume_at + _SPARE_CALLS
-        after += (Word(1, FILL, rare.workload, count, (("skip", str(resume_at)),)),)
+    if len(later) == 2 and later[0].cost - rare.cost <= _NEAR:
+        second, third = (step.calls for step in later)
+        soon = resume_at + (second - rare.calls) * 2 // 5
+        end = second + (third - second) * 4 // 5
+        after += (fill(resume_at, soon), *workload.after, fill(soon, end))
     return Scenario(before, (rare.word,), after, workload.options)
 
 
