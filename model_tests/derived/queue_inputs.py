@@ -25,7 +25,7 @@ RETRY_IN: dict[type[BaseException], Interval] = {
     LookupError: None,
     KeyError: lambda attempt: attempt / 2,
     ArithmeticError: lambda attempt: attempt / 0,
-    OverflowError: math.inf,
+    OverflowError: lambda attempt: math.inf,
 }
 
 ERRORS: dict[str, type[BaseException]] = {

@@ -36,7 +36,7 @@ def tap(backend: Sql, hook: Hook) -> None:
     driver: Any = backend._pool.driver
     connect = driver.connect
     driver.connect = lambda: _Tapped(connect(), driver.name, hook)
-    backend._pool._drop_idle()
+    backend._pool.close_idle()
 
 
 class _Tapped:

@@ -111,3 +111,12 @@ def test_a_log_that_is_rewritten(tmp_path: Path) -> None:
     with disk:
         disk.add_task("small")
         assert len(disk.pending_tasks()) == 21
+
+
+def test_dead_tasks_are_listed_and_removed_on_a_full_device(tmp_path: Path) -> None:
+    with Disk(tmp_path) as disk:
+        disk.add_dead_task("order", "x" * 50_000, ValueError(), "shop.send", 21)
+    (tmp_path / "deferred-dead_tasks.lock").write_bytes(b"clean an-earlier-boot".ljust(64))
+    with Disk(tmp_path, fs=SmallDevice(tmp_path, used(tmp_path))) as disk:
+        assert disk.remove_dead_tasks(dead.task_id for dead in disk.list_dead_tasks()) == 1
+    assert used(tmp_path) == 64

@@ -46,7 +46,7 @@ def test_default_policy(attempt: int, draw: int) -> None:
         (ValueError(), 5.0),  # The entry is a function of the attempt.
         (TypeError(), 0.0),  # A negative delay means "now".
         (KeyError(), backoff(5, 2)),  # The function raises.
-        (IndexError(), backoff(5, 2)),  # The entry is NaN.
+        (IndexError(), backoff(5, 2)),  # The function returns NaN.
         (Exception(), backoff(5, 2)),  # There is no entry.
     ],
     ids=repr,
@@ -58,16 +58,22 @@ def test_intervals_per_exception(error: Exception, delay: float | None) -> None:
     """
     policy = RetryPolicy(
         retry_in={
-            OSError: 60,
+            OSError: timedelta(minutes=1),
             ConnectionError: 3.0,
             TimeoutError: None,
             ValueError: float,
             TypeError: -8,
             KeyError: lambda attempt: 1 / (attempt - 5),
-            IndexError: float("nan"),
+            IndexError: lambda attempt: float("nan"),
         }
     )
     assert policy.delay(5, error, 2) == delay
+
+
+@pytest.mark.parametrize("delay", ["30", float("nan"), float("inf"), False, [1, 2]])
+def test_invalid_delays_are_rejected(delay: Any) -> None:
+    with pytest.raises(ConfigError, match="retry_in takes"):
+        RetryPolicy(retry_in={OSError: delay})
 
 
 @pytest.mark.parametrize("count", [-1, 1.5, True])

@@ -25,7 +25,7 @@ queue = Queue(Disk(sys.argv[1]))
 """
 
 _FORKS = """
-@task(max_retries=0)
+@task(name="fork", max_retries=0)
 def fork():
     if child := os.fork():
         print(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
@@ -39,7 +39,7 @@ print(queue.depth().waiting, len(queue.retry_all_dead()))
 """
 
 _CLOSES_IN_A_HANDLER = """
-@task
+@task(name="terminate")
 def terminate():
     os.kill(os.getpid(), signal.SIGTERM)
 
@@ -55,7 +55,7 @@ except QueueClosed:
 _TERMINATED_TWICE = """
 import time
 
-@task
+@task(name="terminate")
 def terminate():
     for _ in range(2):
         os.kill(os.getpid(), signal.SIGTERM)
@@ -112,13 +112,10 @@ def test_producers_may_wait_in_one_loop_after_another(key: str | None) -> None:
 def test_a_task_may_close_the_queue(shell: App) -> None:
     queue = shell.queue()
 
-    @shell.tasks.task
-    async def close() -> None:
-        if shell.kind == "memory":
-            queue.close()
-        else:
-            await queue._target.close()
+    async def close_on_loop() -> None:
+        await queue._target.close()
 
+    close = shell.tasks.task(queue.close if shell.kind == "memory" else close_on_loop)
     queue.enqueue(close)
     queue.run()
     assert shell.queue().depth().waiting == 0

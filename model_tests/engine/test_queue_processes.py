@@ -19,6 +19,7 @@ from lychgate import Disk, Queue, Registry, aio
 # This is a worker process. `kind` chooses the queue, and each word of `orders` is a command.
 _WORKER = """
 import asyncio, logging, multiprocessing, os, signal, sys, time
+from functools import wraps
 from pathlib import Path
 from lychgate import Disk, Limits, Queue, aio, task
 
@@ -31,6 +32,10 @@ signal.alarm(120)  # no worker outlives a test that was itself killed
 def say(*words):
     os.write(1, (" ".join(words) + "\\n").encode())  # one call: two threads may say something
 
+def coroutine_task(function):  # The blocking worker gets a plain function that does the same.
+    target = function if kind == "asyncio" else wraps(function)(lambda: asyncio.run(function()))
+    return task(name=function.__name__)(target)
+
 @task(name="mark")
 def mark(label):
     with open(path / "ran", "a") as file:
@@ -41,14 +46,14 @@ def stuck():
     say("stuck")
     time.sleep(60)
 
-@task(name="patient")
+@coroutine_task
 async def patient():
     say("patient")
     while not (path / "go").exists():
         await asyncio.sleep(0.005)
     mark("patient")
 
-@task(name="stuck_loop")
+@coroutine_task
 async def stuck_loop():
     say("stuck")
     await asyncio.sleep(60)
@@ -57,7 +62,7 @@ async def stuck_loop():
 def killer():
     os.kill(os.getpid(), signal.SIGKILL)
 
-@task(name="interrupted")
+@coroutine_task
 async def interrupted():
     of_the_queue = signal.getsignal(signal.SIGINT)
     say("stuck")

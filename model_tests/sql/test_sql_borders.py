@@ -131,7 +131,7 @@ def test_all_calls_share_the_last_connection_of_a_full_server(
             for thread in threads:
                 thread.join()
         assert not errors and backend.stats()["connections"] == 1
-        backend._pool._drop_idle()
+        backend._pool.close_idle()
         with pytest.raises(SqlError, match="too many connections"):  # Nobody can lend one.
             backend._pool.read("read", lambda db: db.rows("SELECT 1"), Lane.HEARTBEAT)
 

@@ -5,6 +5,8 @@ derived/test_sql_store.py checks the underlying statements against Sql.tla.
 
 from __future__ import annotations
 
+import subprocess
+import sys
 import threading
 from collections import Counter
 
@@ -167,3 +169,25 @@ def test_concurrent_claims_are_disjoint(make: MakeSql) -> None:
     for thread in threads:
         thread.join()
     assert len(seen) == 200 and set(Counter(seen).values()) == {1}
+
+
+@pytest.mark.parametrize("work", ["sql.pending_tasks()", "Queue(sql).run(until_idle=True)"])
+def test_a_payload_that_kills_its_decoder_becomes_a_dead_task(sqlite_url: str, work: str) -> None:
+    program = f"""
+import os
+from lychgate import JsonCodec, Queue, Sql
+
+class Deadly(JsonCodec):
+    def loads(self, data):
+        os._exit(9)
+
+sql = Sql({sqlite_url!r}, claims_max=2, codec=Deadly())
+{work}
+"""
+    with Sql(sqlite_url) as backend:
+        backend.add_task("payload")
+        for exit_code in (9, 9, 0):
+            assert subprocess.call([sys.executable, "-c", program]) == exit_code
+            interrupt_all(backend)
+        [dead] = backend.list_dead_tasks()
+        assert (dead.context, dead.error_class) == ("payload", "lychgate.WorkerDied")

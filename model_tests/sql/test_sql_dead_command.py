@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import os
+
 import pytest
 
-from lychgate import Undecodable
+from lychgate import Sql, Undecodable
 from lychgate_tools.cli import main
 from sql.conftest import MakeSql
+from sql.database import do
 from tools.dead_stores import job
 
 
@@ -23,3 +26,19 @@ def test_every_action(make: MakeSql, url: str, capsys: pytest.CaptureFixture[str
     found = [task for _, task, _ in worker.pending_tasks()]
     assert sorted(task["retry_of"] for task in found if isinstance(task, dict)) == ["a", "é\n"]
     assert main(["dead", "remove", url, "--all"]) == 0 and worker.list_dead_tasks() == []
+
+
+@pytest.mark.parametrize("size", [1000, 100_000])
+def test_removing_all_needs_less_room_than_the_tasks_take(sqlite_url: str, size: int) -> None:
+    """SQLite's log keeps its largest size for as long as a connection is open."""
+    total = 12_000_000
+    fill = """
+    WITH RECURSIVE numbers(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < :count)
+    INSERT INTO lychgate_dead_tasks
+    SELECT n, n, '', zeroblob(:size), 'raw', 1, '', '', '', 0, 0 FROM numbers"""
+    do(sqlite_url, fill, count=total // size, size=size)
+    with Sql(sqlite_url) as backend:
+        assert backend.list_dead_tasks(1)
+        assert main(["dead", "remove", sqlite_url, "--all"]) == 0
+        assert backend.list_dead_tasks() == []
+        assert os.path.getsize(sqlite_url.removeprefix("sqlite:///") + "-wal") < total / 2

@@ -9,8 +9,11 @@ import asyncio
 import os
 import signal
 import sqlite3
+import time
 from collections.abc import Callable
 from contextlib import closing
+from itertools import permutations, product
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -18,6 +21,9 @@ import pytest
 from lychgate import ConfigError, Nil, Queue, Refused, Registry, Sql, aio
 from lychgate.clock import SystemClock
 from lychgate.queue.store import NewTask
+from lychgate.sql.options import driver_of
+from lychgate.sql.schema import apply
+from lychgate_tools.sql_server import SqlServer
 from sql.database import ask, do
 from sql.database import connect_as_application as connect
 
@@ -141,3 +147,39 @@ def test_under_asyncio(shop: str) -> None:
 
     asyncio.run(enqueue())
     assert orders_and_mails(shop)[1] == ([1, 2] if shop.startswith("postgresql:") else [1])
+
+
+def test_each_option_stores_the_same_row_on_each_way(url: str) -> None:
+    later = time.time() + 3600
+    delays: list[dict[str, Any]] = [{}, {"delay": 3600}, {"delay_until": later}]
+    with Sql(url) as backend, closing(connect(url)) as own:
+        queues: list[Any] = [Queue(backend, registry=TASKS), aio.Queue(backend, registry=TASKS)]
+        for queue, transaction, key, delay in product(queues, [None, own], [None, "k"], delays):
+            result = queue.options(transaction=transaction, key=key, **delay).enqueue(mail, 1)
+            task_id = result if isinstance(result, str) else asyncio.run(result)
+            own.commit()
+            rows = ask(url, "SELECT id, task_key, due_at > :at FROM lychgate_tasks", at=later - 9)
+            assert rows == [(task_id, key, bool(delay))]
+            do(url, "DELETE FROM lychgate_tasks")
+
+
+def test_a_connection_to_another_queue_is_rejected(
+    server: SqlServer, sqlite_url: str, tmp_path: Path
+) -> None:
+    urls = [sqlite_url, f"sqlite:///{tmp_path}/other.db", server.new_schema(), server.new_schema()]
+    for url in urls:
+        apply(driver_of(url, str))
+    for ours, theirs in permutations(urls, 2):
+        with Queue(Sql(ours), registry=TASKS) as queue, closing(connect(theirs)) as own:
+            with pytest.raises(Refused, match="connection"):
+                queue.options(transaction=own).enqueue(mail, 1)
+            own.commit()
+        assert ask(theirs, "SELECT id FROM lychgate_tasks") == []
+
+
+def test_tables_that_have_moved_are_found_again(url: str) -> None:
+    with Queue(Sql(url), registry=TASKS) as queue, closing(connect(url)) as own:
+        for table in ("schema", "workers", "tasks", "dead_tasks"):
+            do(url, f"DROP TABLE lychgate_{table}")
+        apply(driver_of(url, str))
+        assert queue.options(transaction=own).enqueue(mail, 1)

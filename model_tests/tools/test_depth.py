@@ -50,3 +50,12 @@ def test_counting_changes_nothing(tmp_path: Path) -> None:
         assert {it.name: it.read_bytes() for it in tmp_path.iterdir()} == before
     assert main(["depth", str(tmp_path / "nowhere")]) == 4
     assert not (tmp_path / "nowhere").exists()
+
+
+@pytest.mark.parametrize("kind", dead_stores.KINDS)
+@pytest.mark.parametrize("command", ["depth", "dead list"])
+def test_a_wrong_prefix_is_an_error(
+    kind: str, command: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert main([*command.split(), make(kind, tmp_path), "--prefix", "defered-"]) == 4
+    assert "--prefix" in capsys.readouterr().err

@@ -39,7 +39,7 @@ class SystemClock:
         return time.monotonic()
 
     def draw(self, most: int) -> int:
-        return random.randint(0, most)
+        return random.SystemRandom().randint(0, most)  # Forked workers share no seed.
 
     def random(self, size: int) -> bytes:
         return os.urandom(size)

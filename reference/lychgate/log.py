@@ -7,6 +7,7 @@ including line breaks. In a traceback we escape the messages, and keep its own l
 from __future__ import annotations
 
 import logging
+import re
 import traceback
 from collections.abc import Iterator
 
@@ -19,6 +20,11 @@ def escaped(text: str) -> str:
         char if char.isprintable() else char.encode("unicode_escape").decode("ascii")
         for char in text
     )
+
+
+def is_connection_string(text: str) -> bool:
+    """Return True if a supposed path looks like a database's address, which may have a password."""
+    return re.match(r"(?is)(?![./]).*(:/|:.*@|(password|pwd)\s*=)", text) is not None
 
 
 class Escaping(logging.Filter):
@@ -64,7 +70,7 @@ def linked_errors(first: BaseException | None) -> Iterator[BaseException]:
         yield error
         errors += [error.__cause__, error.__context__]
         if isinstance(error, BaseExceptionGroup):
-            errors += error.exceptions
+            errors += reversed(error.exceptions)
 
 
 queue_log = logging.getLogger("lychgate.queue")

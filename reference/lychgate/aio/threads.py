@@ -13,6 +13,7 @@ import time
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextvars import copy_context
+from functools import lru_cache
 from typing import Any, Protocol, TypeVar
 from weakref import WeakValueDictionary
 
@@ -40,7 +41,7 @@ class LoopThreads(Threads, Protocol):
 
 class OsLoopThreads(OsThreads):
     def call(self, function: Callable[[], R]) -> asyncio.Future[R]:
-        begun = _pool().submit(copy_context().run, function)
+        begun = _pool(os.getpid()).submit(copy_context().run, function)
         loop = asyncio.get_running_loop()
         calls = _calls.setdefault(id(loop), set())
         if not calls:
@@ -76,13 +77,7 @@ def _yield_to_threads(calls: set[Future[Any]], interval: float) -> None:
             return
 
 
-_pools: list[ThreadPoolExecutor] = []
-
-
-def _pool() -> ThreadPoolExecutor:
-    if not _pools:
-        _pools.append(ThreadPoolExecutor(_THREADS_MAX, thread_name_prefix="lychgate"))
-    return _pools[0]
-
-
-os.register_at_fork(after_in_child=_pools.clear)  # A forked child has none of the pool's threads.
+@lru_cache(maxsize=1)
+def _pool(pid: int) -> ThreadPoolExecutor:
+    """Return the pool of this process. A forked child has none of its parent's threads."""
+    return ThreadPoolExecutor(_THREADS_MAX, thread_name_prefix="lychgate")

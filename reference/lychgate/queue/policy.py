@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
 from lychgate.errors import ConfigError, Refused
+from lychgate.log import queue_log as log
 from lychgate.records import as_number
 
 RETRIES_MAX = 20
@@ -20,7 +21,7 @@ RETRIES_MAX = 20
 DRAW_MAX = 14
 """The random part of a retry delay is a whole number from 0 to this one."""
 
-Interval = float | None | Callable[[int], float | None]
+Interval = float | timedelta | None | Callable[[int], float | timedelta | None]
 """This is the seconds until the next run, or a function of the attempt. None means "no retry"."""
 
 
@@ -37,7 +38,7 @@ class RetryPolicy:
     attempt. The class that is nearest to the error decides, and other errors use `backoff`. With
     `max_retries=0`, or None in place of the seconds, the task becomes a dead task at once.
 
-    Raises ConfigError for an invalid count, and for a key that is not an exception class.
+    Raises ConfigError for an invalid count or delay, and for a key that is not an exception class.
     """
 
     max_retries: int = RETRIES_MAX
@@ -47,9 +48,11 @@ class RetryPolicy:
         count = self.max_retries
         if isinstance(count, bool) or not isinstance(count, int) or count < 0:
             raise ConfigError(f"max_retries must be a whole number, 0 or more, not {count!r}")
-        for kind in self.retry_in:
+        for kind, interval in self.retry_in.items():
             if not (isinstance(kind, type) and issubclass(kind, BaseException)):
                 raise ConfigError(f"the keys of retry_in must be exception classes, not {kind!r}")
+            if not callable(interval):
+                _seconds(interval)
 
     def delay(self, attempt: int, error: BaseException, draw: int) -> float | None:
         """Return the seconds until the next run, or None if the task becomes a dead task."""
@@ -64,14 +67,19 @@ class RetryPolicy:
 def _interval(interval: Interval, attempt: int, draw: int) -> float | None:
     """Return the seconds of an entry of `retry_in`. A broken entry must not cost the retry."""
     try:
-        seconds = interval(attempt) if callable(interval) else interval
-        if seconds is None:
-            return None
-        if math.isfinite(seconds):
-            return max(0.0, float(seconds))
+        return _seconds(interval(attempt) if callable(interval) else interval)
     except Exception:  # The function is the application's code, and may raise anything.
-        pass
-    return backoff(attempt, draw)
+        log.exception("A function in retry_in has failed, so the task gets the default delay.")
+        return backoff(attempt, draw)
+
+
+def _seconds(delay: object) -> float | None:
+    if delay is None:
+        return None
+    seconds = delay.total_seconds() if isinstance(delay, timedelta) else as_number(delay)
+    if seconds is None or not math.isfinite(seconds):
+        raise ConfigError(f"retry_in takes finite seconds, a timedelta or None, not {delay!r}")
+    return max(0.0, seconds)
 
 
 def publish_time(
@@ -110,7 +118,7 @@ class Limits:
     grace               This is the grace period, for which runs may go on after `stop` (U9).
     crashes_max         A task becomes a dead task when it has crashed this many workers in a row.
                         The last run must be alone and the first never is, so 1 acts like 2 (U7).
-    unloadable_timeout  A due task waits this long for a release that can load it (U12).
+    unloadable_timeout  A due task waits at least this long for a release that can load it (U12).
     store_timeout       A call that stores an outcome is repeated for this long. Then the worker
                         stops, and `run` raises StoreUnavailable.
     """

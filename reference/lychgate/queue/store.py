@@ -56,6 +56,7 @@ class Claim:
     token: int  # No other claim of this task has the same token.
     value: object  # This is `Undecodable` if the store's codec cannot read it.
     was_interrupted: bool  # An earlier claim was interrupted, and no outcome was stored since.
+    may_kill_decoder: bool = False  # That has happened so often that the value was not decoded.
 
 
 @dataclass(frozen=True, slots=True)

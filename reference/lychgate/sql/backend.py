@@ -21,22 +21,23 @@ from lychgate.disk.os_fs import OsFs
 from lychgate.errors import ClosedError, Refused, had_no_effect
 from lychgate.ids import TaskIds
 from lychgate.queue.store import NewTask
-from lychgate.records import JSON, Codec, DeadTask, check_codec, decode_value, whole
+from lychgate.records import JSON, Codec, DeadTask, check_codec, whole
 from lychgate.retention import check_period
 from lychgate.sql.driver import Connection
 from lychgate.sql.errors import SchemaError, SqlError
 from lychgate.sql.options import SqlOptions, driver_of
 from lychgate.sql.pool import Intercept, Pool
 from lychgate.sql.rows import (
+    DeadRow,
     NewRow,
     TaskRow,
     dead_row,
     dead_task,
-    given_up,
     id_of_row,
     new_row,
     shown,
     stored_id,
+    value_or_dead_row,
 )
 from lychgate.sql.schema import check, version_of
 from lychgate.sql.statements import Fence, Statements
@@ -68,8 +69,8 @@ class Sql:
     claim_interval      is the number of seconds after which an idle worker polls again.
     heartbeat_interval  is the number of seconds between the heartbeats of a worker.
     stale_threshold     is the lease: a claim lasts at least this many seconds without a heartbeat.
-    claims_max          limits the workers that may die with a task from `pending_tasks`. After
-                        that many, the task becomes a dead task.
+    claims_max          limits the workers that may die with a task from `pending_tasks`, or
+                        before a queue has decoded it. The task then becomes a dead task.
     pool_size           limits the connections for each purpose (`pool.Lane`).
     codec               turns values into bytes.
     dead_tasks_retention_period
@@ -129,8 +130,15 @@ class Sql:
         self._stats = Stats()
         self._store = self.as_store(self._clock)
         self._callers: dict[int, _Caller] = {}
+
+        def find_tables(db: Connection) -> None:
+            check(driver, version_of(driver, db))
+            self._store.locate(db)
+
         try:
-            self._pool.transact("open", lambda db: check(driver, version_of(driver, db)), False)
+            self._pool.transact("open", find_tables, write=False)
+            if driver.words.is_embedded:
+                self._pool.close_idle()  # A web server may now fork in C, as `fork.py` explains.
         except BaseException:
             self._pool.close()
             raise
@@ -189,33 +197,34 @@ class Sql:
         """
         caller = self._caller()
 
-        def claim(db: Connection) -> tuple[list[TaskRow], int]:
+        def claim(db: Connection) -> list[TaskRow]:
             rows = self._sql.claims_of(db, caller.id) if caller.may_have_unknown_claims else []
             rows = [row for row in rows if caller.tokens.get(row.id) != row.token]
-            rows += self._sql.claim(db, caller.id, None, max(0, batch_size - len(rows)))
-            sound = []
-            for row in rows:
-                if dead := given_up(self.codec, row, self._options.claims_max):
-                    self._sql.dead_letter(db, Fence(row.id, caller.id, row.token), dead)
-                else:
-                    sound.append(row)
-            return sound, len(rows) - len(sound)
+            return rows + self._sql.claim(db, caller.id, None, max(0, batch_size - len(rows)))
 
-        batch_size = self._options.batch_size
+        def give_up(db: Connection) -> None:
+            for row, record in dead:
+                self._sql.dead_letter(db, Fence(row.id, caller.id, row.token), record)
+
+        batch_size, claims_max = self._options.batch_size, self._options.claims_max
         caller.is_worker = True
         self.tick(self._clock.now())
         with caller.lock:
             if not caller.may_have_unknown_claims:
                 if not self._pool.read("poll", lambda db: self._sql.has_work(db, caller.id, None)):
                     return []
-            rows, dead_count = self._transact("pending_tasks", claim)
+            # The claims are committed first, so that a crash in the decoder is counted.
+            rows = self._transact("pending_tasks", claim)
+            caller.may_have_unknown_claims = True
+            values = [(row, value_or_dead_row(self.codec, row, claims_max)) for row in rows]
+            dead = [(row, value) for row, value in values if isinstance(value, DeadRow)]
+            sound = [(row, value) for row, value in values if not isinstance(value, DeadRow)]
+            if dead:
+                self._transact("give_up", give_up)
             caller.may_have_unknown_claims = False
-            caller.tokens.update({row.id: row.token for row in rows})
-        self._stats.count("claims_given_up", dead_count)
-        return [
-            (id_of_row(row.id), decode_value(self.codec, row.codec, row.data), row.publish_at)
-            for row in rows
-        ]
+            caller.tokens.update({row.id: row.token for row, _ in sound})
+        self._stats.count("claims_given_up", len(dead))
+        return [(id_of_row(row.id), value, row.publish_at) for row, value in sound]
 
     def add_dead_task(
         self, task_id: str, context: object, exception: object, task_class: str, attempts: int

@@ -47,6 +47,8 @@ class Words:
 
     now: str
     """This gives the database's time in seconds since the epoch. It is constant in a statement."""
+    location: str
+    """The last column of this statement's first row says where a session finds the tasks."""
     lock: str = " FOR UPDATE"
     """This follows a SELECT, and locks its rows."""
     skip: str = " FOR UPDATE SKIP LOCKED"
@@ -145,8 +147,8 @@ class Driver(Protocol):
     def commits_alone(self, connection: Any) -> bool:
         """Return True if an application's connection would now commit each statement at once."""
 
-    def for_application(self, statements: list[str], values: Values) -> tuple[list[str], Values]:
-        """Return statements and their values in the form that an application's cursor takes."""
+    def for_application(self, statement: str, values: Values) -> tuple[str, Values]:
+        """Return a statement and its values in the form that an application's cursor takes."""
 
     def failure(self, error: Exception) -> Failure | None:
         """Return what an error means, or None if it does not come from the client library."""
@@ -191,7 +193,7 @@ def with_user(parts: SplitResult) -> str:
     Use this only after the server has accepted the URL, or the "user" may really be a password.
     """
     user = f"{parts.username}@" if parts.username else ""
-    return without_secrets(parts, frozenset({"user"})).replace("://", f"://{user}", 1)
+    return without_secrets(parts, _LOGIN).replace("://", f"://{user}", 1)
 
 
 def apply_command(driver: Driver) -> str:
@@ -200,18 +202,22 @@ def apply_command(driver: Driver) -> str:
 
 
 _PORT = r"(?::(?:[0-5]?\d{1,4}|6[0-4]\d{3}|65[0-4]\d\d|655[0-2]\d|6553[0-5])?)?"
-_HOST = rf"(?:\[[\w.:%]+\]|[^@:/?#\[\],\s]*){_PORT}"
+_HOST = rf"(?:\[[\w.:%]+\]|[^@:/?#\[\],=\s]*){_PORT}"
+_PARAMETER = r"[^@?#&=\s]*(?:=[^@?#&=\s]*)?"
 _SERVER_URL = re.compile(
-    rf"\w+://(?:[^@/?#\[\]\s]*@)?{_HOST}(?:,{_HOST})*(?:/[^@/?#\s]*)?(?:\?[^@?#\s]*)?"
+    rf"\w+://(?:[^@/?#\[\]\s]*@)?{_HOST}(?:,{_HOST})*(?:/[^@/?#=\s]*)?"
+    rf"(?:\?{_PARAMETER}(?:&{_PARAMETER})*)?"
 )
 """This matches user, hosts, database and parameters, if none contains an unescaped separator."""
 
 UNREADABLE_URL = (
     "this URL cannot be read, and is not shown because it may contain a password: "
     "write scheme://user:password@host:port/database?name=value, and percent-encode each special "
-    "character in it (@ is %40, / is %2F, : is %3A, ? is %3F, # is %23)"
+    "character in it (@ is %40, / is %2F, : is %3A, ? is %3F, # is %23, = is %3D)"
 )
 _PLACES = frozenset(
     {"host", "hostaddr", "port", "dbname", "service", "options", "unix_socket", "read_default_file"}
 )
 """These parameters of a URL say where the tables are, so a message may show them."""
+_LOGIN = frozenset({"user", "sslmode", "sslrootcert", "ssl_ca"})
+"""A suggested command keeps these too, so that it trusts no other server than the program does."""

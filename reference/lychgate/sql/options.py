@@ -64,6 +64,8 @@ def driver_of(
     if found and scheme == "sqlite":
         if not rest.startswith("/") or not rest[1:]:
             raise ConfigError("a SQLite URL is sqlite:///relative.db or sqlite:////absolute.db")
+        if rest == "/:memory:" or "=" in rest.partition("?")[2]:
+            raise ConfigError("a SQLite URL names a file, and takes no parameters")
         return Sqlite(rest[1:], resolve, clock)
     if found and scheme in _SERVERS:
         module_name, class_name, package = _SERVERS[scheme]

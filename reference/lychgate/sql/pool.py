@@ -26,7 +26,7 @@ from typing import Any, TypeVar
 from lychgate.errors import ClosedError, LychgateError, Refused
 from lychgate.sql.driver import Connection, Driver, apply_command
 from lychgate.sql.errors import SchemaError, SqlError
-from lychgate.sql.fork import watch
+from lychgate.sql.fork import is_inherited, watch
 from lychgate.threads import OsThreads, Threads
 
 R = TypeVar("R")
@@ -105,17 +105,18 @@ class Pool:
     ) -> None:
         self.driver = driver
         self.intercept = intercept
+        self.location = ""  # The database has last given this result for `Words.location`.
         self._size = size
         self._pid = pid
         self._threads = threads
         self._is_embedded = driver.words.is_embedded
-        self._has_inherited = False
         self._closed = False
         self._start()
         if self._is_embedded and isinstance(threads, OsThreads):  # Simulated threads never fork.
             watch(self)
 
     def _start(self) -> None:
+        self._has_inherited = is_inherited(self.driver.shown)
         self._free = self._threads.condition()  # This lock guards the following fields.
         self._lanes = {it: _Connections(1 if it is Lane.WRITER else self._size) for it in Lane}
         self._borrowers: list[_Borrower] = []
@@ -125,8 +126,11 @@ class Pool:
     def _notice_fork(self) -> None:
         if self._pid() != self._born:
             _ABANDONED.append(self._lanes)
-            self._has_inherited = self._is_embedded and self.open_count > 0
             self._start()
+
+    def has_inherited(self, database: str) -> bool:
+        was_open = self._has_inherited or (self._pid() != self._born and self.open_count > 0)
+        return was_open and database == self.driver.shown
 
     def rest(self) -> None:
         """Before a fork, wait for the transactions that are under way, and close everything."""
@@ -135,7 +139,7 @@ class Pool:
             self._resting = True
             lanes = self._lanes.values()
             self._free.wait_for(lambda: not any(it.in_use for it in lanes), _FORK_WAIT_S)
-        self._drop_idle()
+        self.close_idle()
 
     def go_on(self) -> None:
         """After the fork, let the parent open connections again."""
@@ -194,7 +198,7 @@ class Pool:
         is_sound = may_commit = False
         try:
             if connection is not None and connection.has_hung_up():
-                self._drop_idle()
+                self.close_idle()
                 _end(connection)
                 connection, is_reused = None, False
             connection = connection or self._connect_or_borrow(lane)
@@ -211,7 +215,7 @@ class Pool:
         except Exception as error:
             failure = self.driver.failure(error)
             if failure is not None and failure.lost:
-                self._drop_idle()
+                self.close_idle()
                 if is_reused and not may_commit and not failure.timed_out:
                     raise _Unfinished(error) from error
             elif connection is not None:
@@ -280,8 +284,9 @@ class Pool:
                     self._free.notify_all()
             self.check_open()
             if self._has_inherited:
-                what = "a transaction was under way when this process was forked"
-                raise SqlError(step, "fork", what, "fork again, or start a new program", True)
+                what = "a connection to SQLite was open when this process was forked"
+                remedy = "use the queue only after the fork (uWSGI: --lazy-apps)"
+                raise SqlError(step, "fork", what, remedy, True)
             if not is_in_time:
                 what = f"all {lane.size} connections were in use for {self.driver.deadline:g} s"
                 remedy = "end the transaction that blocks them, or raise pool_size"
@@ -300,9 +305,9 @@ class Pool:
                 lane.idle.append(connection)
             self._free.notify_all()
         if self._closed:
-            self._drop_idle()
+            self.close_idle()
 
-    def _drop_idle(self) -> None:
+    def close_idle(self) -> None:
         with self._free:
             idle = [connection for lane in self._lanes.values() for connection in lane.idle]
             for lane in self._lanes.values():
@@ -316,7 +321,7 @@ class Pool:
         with self._free:
             self._closed = True
             self._free.notify_all()
-        self._drop_idle()
+        self.close_idle()
 
     @property
     def open_count(self) -> int:

@@ -15,6 +15,7 @@ from lychgate.errors import Refused
 from lychgate.queue.store import NewTask
 from lychgate.records import (
     ERROR_TEXT_MAX,
+    JSON,
     RECORD_BYTES_MAX,
     Codec,
     DeadTask,
@@ -37,6 +38,7 @@ ID_BYTES_MAX = 255
 """A task id has at most this many bytes of UTF-8 (Q2)."""
 
 _INT_MAX = 2**63 - 1
+_HARMLESS_JSON_BYTES = 1024 * 1024
 
 
 class Payload(NamedTuple):
@@ -194,17 +196,18 @@ def dead_row(
     )
 
 
-def given_up(codec: Codec, row: TaskRow, claims_max: int) -> DeadRow | None:
-    """Return the dead task for a row that `pending_tasks` must not return (Q7, U7)."""
-    value = decode_value(codec, row.codec, row.data)
-    if isinstance(value, Undecodable):
-        kind = "lychgate.Unloadable"
-        message = f"the payload cannot be decoded, because it is not valid {row.codec}"
-    elif row.interruptions >= claims_max:
+def value_or_dead_row(codec: Codec, row: TaskRow, claims_max: int) -> object:
+    """Return a row's value, or its `DeadRow` if `pending_tasks` must not return it (Q7, U7)."""
+    if row.interruptions >= claims_max:
+        # Decoding may be what kills the workers, so only short JSON is read for the task's name.
+        value = decode_value(JSON, row.codec, row.data[:_HARMLESS_JSON_BYTES])
         kind = "lychgate.WorkerDied"
         message = f"{row.interruptions} workers in a row vanished while they had this task"
+    elif isinstance(value := decode_value(codec, row.codec, row.data), Undecodable):
+        kind = "lychgate.Unloadable"
+        message = f"the payload cannot be decoded, because it is not valid {row.codec}"
     else:
-        return None
+        return value
     name = value.get("task") if isinstance(value, dict) else None
     attempts = value.get("attempts") if isinstance(value, dict) else None
     return DeadRow(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import inspect
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Generator, Mapping, Sequence
 from functools import partial
 from typing import Any
 
@@ -22,15 +22,15 @@ from lychgate.queue.store import (
     Retry,
     Slot,
 )
-from lychgate.records import Codec, decode_value
+from lychgate.records import Codec, Undecodable, decode_value
 from lychgate.retention import Sweeps
-from lychgate.sql.driver import NONE, Connection
+from lychgate.sql.driver import NONE, Connection, Values
 from lychgate.sql.options import SqlOptions
 from lychgate.sql.pool import Lane, Pool
 from lychgate.sql.rows import (
     Clocks,
-    NewRow,
     TaskRow,
+    as_text,
     dead_row,
     encoded,
     id_of_row,
@@ -79,43 +79,59 @@ class SqlStore:
         return [Receipt(shown(it), it == row.id) for it, row in zip(ids, rows, strict=True)]
 
     def put_within(self, transaction: Any, task: NewTask) -> Receipt:
-        row = self._row_within(transaction, task)
-        for_application = self._pool.driver.for_application
+        step = next(steps := self._insertion(transaction, task))
         cursor = transaction.cursor() if hasattr(transaction, "cursor") else transaction
         if inspect.iscoroutinefunction(cursor.execute):
             raise Refused("this connection belongs to asyncio; enqueue with lychgate.aio.Queue")
-        if row.publish_at is not None:
-            before, ([time], values) = self._clock.now(), for_application([self._sql.time], NONE)
-            cursor.execute(time, values)
-            row = self._with_due_time(row, before, cursor.fetchall())
-        statements, values = for_application(self._sql.insertion(row), row._asdict())
-        for statement in statements:
-            cursor.execute(statement, values)
-        return _receipt(task, [] if task.key is None else cursor.fetchall())
+        while not isinstance(step, Receipt):
+            cursor.execute(*self._pool.driver.for_application(*step))
+            step = steps.send(cursor.fetchall() if cursor.description else [])
+        return step
 
     async def put_within_async(self, transaction: Any, task: NewTask) -> Receipt:
-        row = self._row_within(transaction, task)
-        for_application = self._pool.driver.for_application
+        step = next(steps := self._insertion(transaction, task))
         is_connection = hasattr(transaction, "cursor")
         cursor = await _result(transaction.cursor()) if is_connection else transaction
+        while not isinstance(step, Receipt):
+            await _result(cursor.execute(*self._pool.driver.for_application(*step)))
+            step = steps.send(await _result(cursor.fetchall()) if cursor.description else [])
+        return step
+
+    def _insertion(
+        self, transaction: Any, task: NewTask
+    ) -> Generator[tuple[str, Values] | Receipt, Sequence[Any], None]:
+        """Yield each statement for the application's cursor, which sends its rows back.
+
+        The last item is the receipt. Blocking and asyncio connections share this code.
+        """
+        pool, row = self._pool, new_row(self._codec, task)
+        pool.check_open()
+        try:
+            if pool.driver.commits_alone(getattr(transaction, "connection", transaction)):
+                raise Refused("this connection has no transaction open; begin one, and enqueue")
+        except AttributeError:
+            raise Refused(f"transaction must be a connection to {pool.driver.shown}") from None
+        theirs = as_text(_value((yield self._words.location, NONE)))
+        # Our own location changes when the server restarts or fails over, so we ask again.
+        if theirs != pool.location and theirs != pool.read("locate", self.locate):
+            raise Refused(
+                f"this connection does not reach the tables of {pool.driver.shown}, so nothing "
+                "was enqueued; give it the same server, database and schema (search_path)"
+            )
         if row.publish_at is not None:
-            before, ([time], values) = self._clock.now(), for_application([self._sql.time], NONE)
-            await _result(cursor.execute(time, values))
-            row = self._with_due_time(row, before, await _result(cursor.fetchall()))
-        statements, values = for_application(self._sql.insertion(row), row._asdict())
-        for statement in statements:
-            await _result(cursor.execute(statement, values))
-        return _receipt(task, [] if task.key is None else await _result(cursor.fetchall()))
+            before = self._clock.now()
+            database_time = float(_value((yield self._sql.time, NONE)))
+            clocks = Clocks(before, database_time, self._clock.now())
+            row = row._replace(due_at=clocks.due_at(row.publish_at))
+        for statement in self._sql.insertion(row):
+            rows = yield statement, row._asdict()
+        task_id = task.task_id if task.key is None else shown(_value(rows))
+        yield Receipt(task_id, task_id == task.task_id)
 
-    def _row_within(self, transaction: Any, task: NewTask) -> NewRow:
-        self._pool.check_open()
-        if self._pool.driver.commits_alone(getattr(transaction, "connection", transaction)):
-            raise Refused("this connection has no transaction open; begin one, and then enqueue")
-        return new_row(self._codec, task)
-
-    def _with_due_time(self, row: NewRow, before: float, rows: Sequence[Any]) -> NewRow:
-        clocks = Clocks(before, float(_only_value(rows)), self._clock.now())
-        return row._replace(due_at=clocks.due_at(row.publish_at))
+    def locate(self, db: Connection) -> str:
+        """Read and remember where our own sessions find the tasks."""
+        self._pool.location = as_text(_value(db.rows(self._words.location)))
+        return self._pool.location
 
     def claim(self, slot: Slot) -> Claim | None:
         def claim(db: Connection) -> list[TaskRow]:
@@ -168,6 +184,10 @@ class SqlStore:
         if not rows:
             return None
         [row] = rows
+        # A crash in a run causes one interruption, which the next worker resets after decoding.
+        if row.interruptions >= max(2, self._options.claims_max):
+            raw = Undecodable(row.codec, row.data)
+            return Claim(slot, id_of_row(row.id), row.token, raw, True, may_kill_decoder=True)
         value = decode_value(self._codec, row.codec, row.data)
         return Claim(slot, id_of_row(row.id), row.token, value, row.interruptions > 0)
 
@@ -230,18 +250,9 @@ def _fence(claim: Claim) -> Fence:
     return Fence(stored_id(claim.task_id), claim.slot.worker_id, claim.token)
 
 
-def _receipt(task: NewTask, rows: Sequence[Any]) -> Receipt:
-    """Read the id of the waiting task."""
-    if not rows:
-        return Receipt(task.task_id)
-    found = _only_value(rows)
-    task_id = shown(found.decode() if isinstance(found, bytes) else found)
-    return Receipt(task_id, task_id == task.task_id)
-
-
-def _only_value(rows: Sequence[Any]) -> Any:
-    """Return the first column of the first row, whichever type the application has chosen."""
-    return next(iter(rows[0].values())) if isinstance(rows[0], dict) else rows[0][0]
+def _value(rows: Sequence[Any]) -> Any:
+    """Return the last column of the first row, whichever type the application has chosen."""
+    return list(rows[0].values() if isinstance(rows[0], Mapping) else rows[0])[-1]
 
 
 async def _result(value: Any) -> Any:

@@ -33,7 +33,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--count",
         type=positive,
-        default=256,
+        default=1000,
         metavar="N",
         help="make N calls, or run N tasks, in each round (default: %(default)s)",
     )

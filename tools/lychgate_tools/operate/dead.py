@@ -32,7 +32,7 @@ from lychgate import (
     Sql,
     Undecodable,
 )
-from lychgate_tools.operate.directory import require_directory
+from lychgate_tools.operate.directory import is_database, require_directory
 from lychgate_tools.options import positive
 from lychgate_tools.ui import (
     ExitCode,
@@ -62,6 +62,7 @@ _ACTIONS = {
     "remove": ("remove dead tasks", "remove storage --class 'mail.*'"),
 }
 _MESSAGE_MAX = 60
+_BATCH_SIZE = 200
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -110,7 +111,7 @@ def run(args: argparse.Namespace) -> int:
 
 def _open(args: argparse.Namespace) -> Disk | Sql:
     codec = JsonCodec() if args.app is None else _load_codec(args.app)
-    if "://" in args.store:
+    if is_database(args.store, args.prefix):
         return Sql(args.store, pool_size=1, codec=codec)
     require_directory(args.store)
     # `Disk` would create a store, and a mistyped path would then seem to have no dead tasks.
@@ -191,7 +192,12 @@ def _retry(store: Disk | Sql, chosen: list[DeadTask], args: argparse.Namespace) 
 
 
 def _remove(store: Disk | Sql, chosen: list[DeadTask], args: argparse.Namespace) -> ExitCode:
-    removed = store.remove_dead_tasks([dead.task_id for dead in chosen])
+    ids = [dead.task_id for dead in chosen]
+    if isinstance(store, Disk):  # Each call needs room for the tasks that stay.
+        removed = store.remove_dead_tasks(ids)
+    else:  # Each transaction needs room in the database's log for the tasks that go.
+        starts = range(0, len(ids), _BATCH_SIZE)
+        removed = sum(store.remove_dead_tasks(ids[start : start + _BATCH_SIZE]) for start in starts)
     print(json.dumps({"removed": removed}) if args.json else f"removed: {removed}")
     return ExitCode.OK
 

@@ -7,17 +7,18 @@ If it cannot read or understand a file, the count may be too low, so it warns an
 from __future__ import annotations
 
 import argparse
+import re
 
 from lychgate import ConfigError, JsonCodec, LychgateError, Sql
 from lychgate.backend import Depth
 from lychgate.disk.backend import PREFIX
 from lychgate.disk.depth import count_tasks
 from lychgate.disk.failures import Reporting
-from lychgate.disk.foreign import check_names, not_understood
+from lychgate.disk.foreign import TASK_FILE, check_names, not_understood
 from lychgate.disk.names import check_prefix
 from lychgate.disk.os_fs import OsFs
 from lychgate.stats import Stats
-from lychgate_tools.operate.directory import require_directory
+from lychgate_tools.operate.directory import is_database, require_directory
 from lychgate_tools.options import duration_or_zero
 from lychgate_tools.ui import ExitCode, UserError, print_json
 
@@ -40,7 +41,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     stats = Stats()
     try:
-        if "://" in args.store:
+        if is_database(args.store, args.prefix):
             with Sql(args.store, pool_size=1) as backend:
                 found = backend.depth()
         else:
@@ -67,4 +68,9 @@ def _depth_on_disk(path: str, prefix: str, stats: Stats) -> Depth:
     with Reporting("listing the directory", directory):
         for other in check_names(fs, directory, prefix):
             stats.report("foreign_files", not_understood(other))
+        matches = [re.fullmatch(TASK_FILE, name) for name in fs.list_dir(directory)]
+    prefixes = sorted({match[1] for match in matches if match})
+    if prefix not in prefixes:
+        hint = f"try --prefix {prefixes[0]!r}" if prefixes else "check the path"
+        raise UserError(f"{path!r} has no store with the prefix {prefix!r}; {hint}", ExitCode.USAGE)
     return count_tasks(fs, directory, prefix, JsonCodec(), stats)

@@ -1,11 +1,20 @@
-"""Tells an operator plainly when the directory on the command line is missing or is a file."""
+"""Checks the store that an operator names on the command line."""
 
 from __future__ import annotations
 
 import os
 import stat
 
+from lychgate.disk.backend import PREFIX
+from lychgate.log import is_connection_string
 from lychgate_tools.ui import ExitCode, UserError
+
+
+def is_database(store: str, prefix: str) -> bool:
+    """Return True if `store` is meant for `Sql`, which rejects a wrong URL without showing it."""
+    if is_connection_string(store) and prefix != PREFIX:
+        raise UserError("a database has no --prefix; leave that option out", ExitCode.USAGE)
+    return is_connection_string(store)
 
 
 def require_directory(path: str) -> None:

@@ -36,6 +36,7 @@ from lychgate.delivery.format import (
 from lychgate.delivery.segments import FORMAT, LOCK, MANIFEST, USED_FLAG, parse_segment_name
 from lychgate.disk.foreign import DELIVERY_FILE, OTHER_VERSION, RAGE_LOG, is_task_of_rage
 from lychgate.disk.format import WalAdd, parse_wal, record_id
+from lychgate.log import is_connection_string
 from lychgate_tools.operate.lines import TORN_DEAD_TASK, lines_of
 from lychgate_tools.ui import ExitCode, UserError, print_json, table
 
@@ -97,7 +98,8 @@ def explain(path: Path, name: str) -> tuple[str, list[Row]]:
         data = path.read_bytes()
     except OSError as error:
         hint = "name one readable file of the store"
-        raise UserError(f"cannot read {path}: {error.strerror}; {hint}", ExitCode.FAULT) from error
+        place = "a database" if is_connection_string(str(path)) else path
+        raise UserError(f"cannot read {place}: {error.strerror}; {hint}", ExitCode.FAULT) from error
     if kind == "segment":
         return kind, list(_segment(data, parse_segment_name(name)))
     if kind == "manifest":
