@@ -159,6 +159,26 @@ def test_a_forked_child_cannot_use_a_backend_that_is_not_fork_safe(tmp_path: Pat
     assert b"lacks the capability fork_safe" in done.stderr
 
 
+def test_a_worker_goes_on_if_the_backend_refuses_the_message_of_an_error(tmp_path: Path) -> None:
+    class PlainMessages(Rollback):
+        def add_dead_task(
+            self, task_id: str, context: object, exception: object, task_class: str, attempts: int
+        ) -> None:
+            self.sql("SELECT ?", str(exception))  # SQLite refuses a lone surrogate.
+            super().add_dead_task(task_id, context, exception, task_class, attempts)
+
+    registry, backend = Registry(), PlainMessages(str(tmp_path), "p-")
+
+    @registry.task(name="parse", max_retries=0)
+    def parse() -> None:
+        raise LookupError("\udc80.txt")
+
+    with Queue(backend, registry=registry) as queue:
+        task_id = queue.enqueue(parse)
+        queue.run(until_idle=True, signals=False)
+        assert backend.find_dead_task(task_id)["error_message"] == r"\udc80.txt"
+
+
 def test_the_report_says_on_what_a_queue_relies_beyond_the_run() -> None:
-    assert "has not tested its as_store" in report_of(Target("sqlite"))
+    assert "through an internal interface" in report_of(Target("sqlite"))
     assert "not tested its multi_thread=yes" in report_of(Target(EXAMPLE, {"multi_thread": False}))
