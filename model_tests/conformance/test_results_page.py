@@ -1,4 +1,4 @@
-"""docs/results.md shows its data, and words each result by what the package has promised."""
+"""docs/results.md shows its data, and a new measurement keeps the rest of the page."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ pytestmark = pytest.mark.slow
 
 PAGE = Path(__file__).parents[2] / "docs" / "results.md"
 PASSED = Outcome("passed", "", runs=7)
-LOST = Outcome("failed", "", bug=Bug("lost", "the task 'a' is lost", "", "ext4"))
+LOST = Outcome("failed", "", bug=Bug("lost", "the task 'a' is lost", ""))
 
 
 def row(store: str, **outcomes: Outcome) -> str:
@@ -29,7 +29,7 @@ def row(store: str, **outcomes: Outcome) -> str:
 def test_the_page_shows_its_data() -> None:
     data = page.read(PAGE)
     assert data
-    assert PAGE.read_text(encoding="utf-8") == page.render(data)
+    assert PAGE.read_text(encoding="utf-8").endswith(page.render(data))
 
 
 def test_every_result_has_a_valid_command() -> None:
@@ -38,24 +38,24 @@ def test_every_result_has_a_valid_command() -> None:
             assert outcome.verdict == "not tested" or parse(shlex.split(outcome.command))
 
 
-def test_only_a_broken_promise_is_bold() -> None:
-    assert "**[loses tasks](#litequeue-litequeue)**" in row("litequeue_store:Full", error=LOST)
-    assert "(#huey-filestorage) (not promised)" in row("huey_store:File", error=LOST)
-    assert "**[loses tasks]" in row("huey_store:File", kill=LOST)
+def test_a_cell_links_to_its_finding() -> None:
+    assert "| [a task is lost](#diskcache-index) |" in row("diskcache_store:Full", kill=LOST)
 
 
 @pytest.mark.parametrize("verdict", ["not tested", "error"])
 def test_a_run_without_a_result_has_not_passed(verdict: str) -> None:
     outcome = replace(PASSED, verdict=verdict)
-    assert row("huey_store:File", error=outcome).endswith(f"| passed 7 runs | {verdict} |")
+    assert f"| {verdict} | nothing found in 7 runs |" in row("diskcache_store:Full", kill=outcome)
 
 
 def test_measuring_one_store_keeps_the_others(tmp_path: Path) -> None:
     copy, before = tmp_path / "page.md", page.read(PAGE)
     name = "examples.third_party.own_stores:DiskDefault"
+    copy.write_text("This was written by hand.\n")
     page.write(copy, before | {name: replace(before[name], version="old")})
     assert dev(["results", "--write", str(copy), "--store", "own_stores:DiskDefault"]) == 0
     after = page.read(copy)
     measured = after.pop(name)
     assert measured.version != "old" and after == {it: before[it] for it in before if it != name}
-    assert [it.verdict for it in measured.outcomes.values()] == ["passed", "failed", "passed"]
+    assert [it.verdict for it in measured.outcomes.values()] == ["passed", "failed"]
+    assert copy.read_text() == f"This was written by hand.\n{page.render(page.read(copy))}"

@@ -22,4 +22,4 @@ def test_a_mapping_has_the_seven_methods(store: type[Listed]) -> None:
 def test_every_store_says_what_its_mapping_is() -> None:
     assert len({(it.peer.name, it.peer.setting) for it in all_stores()}) == len(all_stores())
     for peer in (it.peer for it in all_stores()):
-        assert all((peer.setting, peer.promises, peer.mapping, peer.limits)), peer.name
+        assert all((peer.setting, peer.mapping, peer.limits)), peer.name

@@ -14,11 +14,12 @@ from examples.third_party import all_stores, spec
 from lychgate_tools.options import positive
 from lychgate_tools.ui import ExitCode, Progress, named, print_json
 
-EXAMPLE = """./dev results --store litequeue_store:Full
+EXAMPLE = """./dev results --store diskcache_store:Full
   ./dev results --write docs/results.md --jobs 2
 
-`--write` puts the data into a JSON file next to the page, and generates the page from it. Stores
-that were not measured stay as they are. A bug in a store does not fail this command.
+`--write` puts the data into a JSON file next to the page, and generates the page's last part
+from it. Stores that were not measured stay as they are. A bug in a store does not fail this
+command.
 
 exit codes:
   0 done   2 a store is not installed   4 the command line is wrong"""

@@ -1,8 +1,8 @@
 """Run the conformance suite on the stores of other projects, and collect the results.
 
-Each store gets one scenario for each kind of interruption, so that it takes a minute or two.
-`lychgate conform` runs all others. A store that does not promise to survive a kill or a power cut
-is tried all the same, because its users want to know what they may lose.
+Each store gets one scenario with plain kills, and with plain power cuts under the model of ext4.
+Every setting is expected to keep all acknowledged changes, even one that is not meant to, because
+its users want to know what they may lose.
 """
 
 from __future__ import annotations
@@ -23,8 +23,9 @@ from lychgate_conformance.capabilities import as_word
 
 SCENARIO = "| open task:a task:b dead:a done:a |"
 """A new store gets two tasks, and one of them becomes a dead task."""
-KINDS = {"kill": "process kill", "power-cut": "power cut", "error": "failed system call"}
+KINDS = {"kill": "process kill", "power-cut": "power cut"}
 """The page has a column with this heading for each of these kinds of interruption."""
+_MODEL = "ext4"
 _TEXT_MAX = 240
 
 
@@ -35,8 +36,6 @@ class Bug:
     effect: str
     text: str
     cause: str
-    model: str
-    """The bug was found under this file-system model."""
 
 
 @dataclass(frozen=True)
@@ -79,28 +78,15 @@ def measure(name: str) -> Measured:
 
 
 def _outcome(store: type[Listed], kind: str) -> Outcome:
-    if kind in store.peer.leaves_out:
-        return Outcome("not tested", store.peer.leaves_out[kind])
-    if kind == "error" and store.peer.server:
-        return Outcome("not tested", "the suite cannot make the calls of a server fail")
-    needed = {"survives_process_kill": True, **(DURABLE if kind == "power-cut" else {})}
-    declared = {"survives_process_kill": True, **store.capabilities}
-    more = {name: it for name, it in needed.items() if declared.get(name) != it}
-    outcome = _run(store, kind, more, "portable")
-    if kind == "power-cut" and outcome.bug:
-        on_ext4 = _run(store, kind, more, "ext4")
-        return on_ext4 if on_ext4.bug else outcome
-    return outcome
-
-
-def _run(store: type[Listed], kind: str, more: dict[str, object], model: str) -> Outcome:
-    """Run the scenario up to its first failure. `more` overrides the store's capabilities."""
+    """Run the scenario up to its first failure."""
+    # Without `survives_process_kill`, no kill and no failed call comes before a power cut.
+    more = {"survives_process_kill": kind == "kill", **(DURABLE if kind == "power-cut" else {})}
     server = _server(store.peer) if store.peer.server else None
-    options = Options((kind,), SCENARIO, model=model, fail_fast=True, shrinks=False)
+    options = Options((kind,), SCENARIO, model=_MODEL, fail_fast=True, shrinks=False)
     report = run(Target(spec(store), more, server), options)
     [guarantee] = (it for it in report.guarantees if it.kind == kind)
     words = ["lychgate", "conform", spec(store), "--only", kind, "--scenario", SCENARIO]
-    words += ["--fail-fast"] + (["--model", model] if kind == "power-cut" else [])
+    words += ["--fail-fast"] + (["--model", _MODEL] if kind == "power-cut" else [])
     for name, value in more.items():
         words += ["--capability", f"{name}={as_word(value)}"]
     for option, text in (("--server", store.peer.server), ("--server-setup", store.peer.setup)):
@@ -111,7 +97,7 @@ def _run(store: type[Listed], kind: str, more: dict[str, object], model: str) ->
         guarantee.tally.passed + guarantee.tally.failed,
         guarantee.tally.crash_states,
         shlex.join(words),
-        next((_bug(it, model) for it in report.findings), None),
+        next(map(_bug, report.findings), None),
     )
 
 
@@ -120,8 +106,8 @@ def _server(peer: Peer) -> ServerCommand:
     return ServerCommand(words, setup, user="nobody" if os.geteuid() == 0 else "")
 
 
-def _bug(finding: Finding, model: str) -> Bug:
-    return Bug(str(finding.effect), _lasting(finding.text), _lasting(finding.cause.text), model)
+def _bug(finding: Finding) -> Bug:
+    return Bug(str(finding.effect), _lasting(finding.text), _lasting(finding.cause.text))
 
 
 def _lasting(text: str) -> str:
