@@ -2,7 +2,8 @@
 
 It counts retries, rejects a long reason, gives no receipts and cannot list its items. None of that
 is a bug. Comments that begin with "Bug" mark the two that its implementation had in December 2026,
-and a third, about a failed fsync, which we have seen only in this copy.
+and a third, about a failed fsync, which we have seen only in this copy. The third also leaves zeros
+in the log, so the suite cannot tell it from the second.
 """
 
 from __future__ import annotations
