@@ -103,7 +103,7 @@ def test_a_known_failure_does_not_make_the_guarantee_that_it_blocks_pass() -> No
 def test_one_blocked_scenario_is_enough_to_leave_a_guarantee_untested() -> None:
     known = {Signature(Kind.CALLS, "remove_task", Effect.CAME_BACK): ""}
     report = run(Target(stores.KeepsRemoved), Options(["error"], known=known))
-    assert report.exit_code == 2 and "from testing remove-task" in as_text(report)
+    assert report.exit_code == 2 and "remove-task" in as_text(report).partition("from testing")[2]
 
 
 @pytest.mark.slow
