@@ -88,6 +88,22 @@ def test_a_known_failure_does_not_hide_another_cause_of_its_effect(
     assert str(new.signature) == "power-cut add_task lost (unsynced write to store/log)"
 
 
+class JoinsBatchedLines(journals.JoinsUnsyncedLines):
+    capabilities = {**journals.Journal.capabilities, "fsync_policy": "batched"}
+
+    def sync(self) -> None:
+        fsync(self.log)
+
+
+def test_a_torn_write_is_not_charged_to_the_failed_fsync_of_a_later_call() -> None:
+    scenario = "fsync_frequency=3600 task:a | sync @2:fail | kill"
+    report = run(Target(JoinsBatchedLines), Options(["power-cut"], scenario, shrinks=False))
+    [finding] = report.findings
+    assert list(map(str, finding.signatures)) == [
+        "power-cut add_task lost (torn write to store/log)"
+    ]
+
+
 class IgnoresAFailedFsync(Folder):
     def remove_task(self, task_id: str) -> None:
         self.file(task_id).unlink(missing_ok=True)
