@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import inspect
 import math
-from collections.abc import Callable, Generator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
@@ -252,6 +252,8 @@ def _fence(claim: Claim) -> Fence:
 
 def _value(rows: Sequence[Any]) -> Any:
     """Return the last column of the first row, whichever type the application has chosen."""
+    if isinstance(rows[0], str) or not isinstance(rows[0], Iterable):
+        raise Refused("the row factory of this connection must return sequences or mappings")
     return list(rows[0].values() if isinstance(rows[0], Mapping) else rows[0])[-1]
 
 
