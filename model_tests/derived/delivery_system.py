@@ -13,42 +13,21 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping
 
+from derived.delivery_consumer import Consumer
 from harness.host import STORE, Host
 from harness.scheduler import SystemCall
 from harness.stepping import SteppedCall
+from harness.twin import Twin
 from lychgate.core.fs import OpenMode
 from lychgate.delivery import format as fmt
-from lychgate.delivery.limits import EMPTY, Fill
 from lychgate.delivery.queue import DeliveryQueue
 from lychgate.delivery.segments import LOCK, parse_segment_name, segment_name
-from lychgate.delivery.state import LiveItem
 
 BACK_BYTES = 8
 _STATES = {fmt.State.PENDING: "pending", fmt.State.CLAIMED: "claimed"}
-_EVENTS = {fmt.Kind.RETRY: "pending", fmt.Kind.CLAIM: "claimed", fmt.Kind.ACK: "absent"}
+_EVENTS = {fmt.Kind.RETRY: "delayed", fmt.Kind.CLAIM: "claimed", fmt.Kind.ACK: "absent"}
 REASONS = {"m": "malformed", "r": "refused"}
 """A segment has room for one letter of a reason, so the queue gets only the first."""
-
-
-class UnlimitedQueue(DeliveryQueue):
-    """This queue admits every item and compacts on request, as Delivery.tla does.
-
-    DeliverySpace.tla says when the real queue does either, and test_delivery_space.py checks that.
-    """
-
-    def compact(self) -> None:
-        def change() -> None:
-            self._is_changing = True
-            self._compact()
-            self._is_changing = False
-
-        self._call("compact", change)
-
-    def _admits(self, count: int, worst: Fill, size: int) -> bool:
-        return True
-
-    def _worst_case(self, items: list[LiveItem]) -> Fill:
-        return EMPTY
 
 
 class System:
@@ -57,12 +36,12 @@ class System:
     `call` is the call in progress, and `queue` is None until the process has opened the queue.
     """
 
-    def __init__(self, room: int, segments_max: int) -> None:
-        self._segment_bytes = 66 * room + 1  # One or two records of any kind fit, and no more.
-        self._segments_max = segments_max
+    def __init__(self, twin: Twin) -> None:
+        self._limits = _draw_limits(twin)
+        self.consumer = Consumer()
         self.host = Host(None)
         self.process = self.host.start()
-        self.queue: UnlimitedQueue | None = None
+        self.queue: DeliveryQueue | None = None
         self.call: SteppedCall | None = None
 
     @property
@@ -73,11 +52,10 @@ class System:
         self.call = SteppedCall(self.process, function, self._is_step)
 
     def open(self) -> None:
-        self.queue = UnlimitedQueue(
+        self.queue = DeliveryQueue(
             STORE,
-            payload_bytes_max=8,
-            segment_bytes=self._segment_bytes,
-            segments_max=self._segments_max,
+            **self._limits,
+            clock=self.consumer.clock,
             fs=self.process.port,
         )
 
@@ -116,6 +94,22 @@ class System:
         return cells
 
 
+def _draw_limits(twin: Twin) -> dict[str, int]:
+    """Return limits with which the queue admits, adds segments and compacts as the model does."""
+    room, items, segments = map(twin.model.constant, ("Room", "SeqMax", "SegMax"))
+    if not twin.model.constant("CompactMax"):  # The model then ends when its log is full.
+        segments = max(segments, items + 1) + twin.draw(0, 3)
+    # Admission reserves a whole segment of this size for each item, and one more to finish them.
+    assert items < segments, "no real queue with so few segments admits the items of this model"
+    segment_bytes = 66 * room + twin.draw(0, 3)  # One or two records of any kind fit, and no more.
+    return {
+        "items_max": items + twin.draw(0, 3),
+        "payload_bytes_max": twin.draw(1, segment_bytes - 65),
+        "segment_bytes": segment_bytes,
+        "segments_max": segments,
+    }
+
+
 def file_name(name: str) -> str:
     """Return the real file name for a name in the specification, such as gen1seg2."""
     numbers = re.fullmatch(r"gen(\d)seg(\d)", name)
@@ -131,6 +125,8 @@ def _record_name(record: fmt.Record) -> str:
         return f"event{record.sequence}{_EVENTS.get(record.kind) or REASONS[record.body.decode()]}"
     item = fmt.parse_item(record.body)
     assert item and item.payload == b"%d" % record.sequence, f"the queue writes {item}"
+    if item.state is fmt.State.PENDING and item.attempts:
+        return f"item{record.sequence}delayed"
     return f"item{record.sequence}{_STATES.get(item.state) or REASONS[item.reason.decode()]}"
 
 

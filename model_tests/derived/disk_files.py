@@ -9,6 +9,7 @@ import json
 from ast import literal_eval
 from functools import lru_cache
 from typing import Any
+from urllib.parse import unquote
 from zlib import crc32
 
 from lychgate.records import JSON, Codec
@@ -80,3 +81,11 @@ def log_entry(body: bytes) -> tuple[str, str]:
 def waiting_tasks(log: bytes) -> frozenset[str]:
     last_verb = {task: verb for verb, task in map(log_entry, valid_bodies(log))}
     return frozenset(task for task, verb in last_verb.items() if verb == "add")
+
+
+@lru_cache(maxsize=64)
+def due_times(log: bytes) -> dict[str, float]:
+    """Return the due time of each task that waits in a log, or 0 if it has none."""
+    entries = (body.decode().split(":") for body in valid_bodies(log))
+    last = {unquote(entry[1]): entry for entry in entries}
+    return {task_id: float(entry[2]) for task_id, entry in last.items() if entry[0] == "add"}

@@ -3,6 +3,7 @@
 The specification has no clock and no values. So what the pages say about seconds, counters and the
 contents of records is asserted here by hand. Most deadlines are checked whenever all threads wait.
 They are suspended for a short time after a fault, because the queue needs that time to recover.
+Afterwards, all that has become due in the meantime must happen, without a further call.
 """
 
 from __future__ import annotations
@@ -11,11 +12,12 @@ import math
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from derived.queue_inputs import DAMAGE, ROUNDING_S, Delay
-from derived.queue_storages import POLL_S
+from derived.queue_storages import LEASE_S
+from harness.scheduler import Process
 from lychgate.backend import Depth
 from lychgate.queue.errors import StoreUnavailable
 from lychgate.queue.store import Claim, DeadLetter, GiveBack, Outcome, Retry
@@ -43,6 +45,8 @@ class Timing:
     has_polled: bool = False
     spare_polls: int = 0  # Each wake-up allows one more poll, and each idle poll uses one.
     had_run_at_stop: bool = False
+    # The store itself has shown each of these tasks as due since this time.
+    seen_due_at: dict[str, float] = field(default_factory=dict)
 
 
 @dataclass(eq=False)
@@ -81,7 +85,7 @@ class Checks:
             if shift.stopped_at is not None:
                 allowed = world.limits.grace + LEAVE_S + CLEAN_UP_S + timing.frozen_s
                 assert now <= shift.stopped_at + allowed + ROUNDING_S, "a stop is late"
-            polls = world.limits.concurrency + (now - shift.began_at) / POLL_S + 1
+            polls = world.limits.concurrency + (now - shift.began_at) / world.poll_s + 1
             assert polls + timing.spare_polls >= 0, "an idle worker polls too often"
             if shift.leases:
                 self.last_work_at = now
@@ -109,13 +113,33 @@ class Checks:
             timing.free_since = math.inf
             return
         timing.free_since = min(timing.free_since, now)
-        polls_s = POLL_S * (1 + stalled)  # Each stalled call may be a poll that finds nothing.
+        # Each stalled call may be a poll that finds nothing.
+        polls_s = self._world.poll_s * (1 + stalled)
         for task_id, task in self.waiting.items():
             since, label = self._available_since(task, shift), self._world.labels[task_id]
             is_late = now > max(since, timing.free_since) + polls_s + ROUNDING_S
             assert not is_late, f"{label} waits beside an idle thread"
             was_woken = since <= now and (now, task.step) <= timing.woken
             assert stalled or not was_woken, f"{label} waits for the next poll"
+        if self._world.storage.can_fail and not self.is_undisturbed():
+            self._no_fault_has_stranded_a_task(shift)
+
+    def _no_fault_has_stranded_a_task(self, shift: Shift) -> None:
+        """Look into the store itself, because after a fault `waiting` may lack some tasks."""
+        world, now, timing = self._world, self._scheduler.now, self.timing[shift]
+        claimed = {lease.claim.task_id for other in world.shifts for lease in other.leases.values()}
+        workers = {other.worker._id for other in world.shifts}
+        seen_due_at, timing.seen_due_at = timing.seen_due_at, {}
+        for task_id, publish_at, owner in world.storage.within_reach(shift.node.process):
+            is_due = (publish_at or 0.0) <= self._scheduler.wall()
+            if not is_due or task_id in claimed or owner in workers:
+                continue
+            timing.seen_due_at[task_id] = seen_due_at.get(task_id, now)
+            since = max(timing.seen_due_at[task_id], timing.free_since, world.trouble_ends_at)
+            allowed = world.poll_s + DRIFT_S + ROUNDING_S
+            if world.storage.has_leases:  # A lease must expire, also by a clock that was set back.
+                allowed += 2 * LEASE_S + world.highest_clock_error - self._scheduler.clock_error
+            assert now <= since + allowed, f"a fault has stranded {world.labels[task_id]}"
 
     def _available_since(self, task: Waiting, shift: Shift) -> float:
         """Return the time from which a claim of this worker must find the task."""
@@ -135,6 +159,10 @@ class Checks:
     def is_undisturbed(self) -> bool:
         """Return True if no fault has occurred yet, so that the counts must be exact."""
         return self._world.trouble_ends_at < 0 and not self.has_doubts
+
+    def has_recovered_by(self, time: float) -> bool:
+        """Return True if the queue had recovered from all faults so far before this time."""
+        return self._world.trouble_ends_at < time
 
     def check_return(self, shift: Shift, error: BaseException | None) -> None:
         """Check that `run` had a valid reason to return or to raise this error."""
@@ -189,6 +217,25 @@ class Checks:
             assert dead.task_class == name, "a dead task has the wrong name"
             assert self._world.labels[dead.task_id] in repr(dead.context), "arguments are lost"
 
+    def check_retention(self) -> None:
+        """Let the dead tasks grow old under a drawn retention period. All processes have ended."""
+        storage, random = self._world.storage, self._scheduler.random
+        if not storage.has_retention or not (dead_tasks := storage.dead_tasks()):
+            return
+        died_at = min(dead.failed_at for dead in dead_tasks)
+        period = max(1.0, self._scheduler.wall() - died_at) * random.uniform(0.5, 1.5)
+        backend = storage.open(Process(self._scheduler, 0), period)
+        for _ in range(4):
+            backend.tick(now := self._scheduler.wall())
+            kept = storage.dead_tasks()
+            for dead in dead_tasks:
+                age = now - dead.failed_at
+                if dead in kept:
+                    assert age <= 1.05 * period + ROUNDING_S, "a dead task is kept for too long"
+                else:
+                    assert age >= period - ROUNDING_S, "a dead task expires too early"
+            self._scheduler.clock_error += random.uniform(0, period / 2)
+
     def check_outcome(self, shift: Shift, claim: Claim, outcome: Outcome) -> None:
         work = self._world.work_of(claim.task_id)
         delay = self.delays.pop((shift, claim.slot.number), None)
@@ -226,6 +273,8 @@ class Checks:
         if claim is None:
             self.timing[shift].spare_polls -= 1
         else:
+            for timing in self.timing.values():
+                timing.seen_due_at.pop(claim.task_id, None)
             self.waiting.pop(claim.task_id, None)
             self.last_work_at = self._scheduler.now
 

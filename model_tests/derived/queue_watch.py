@@ -13,7 +13,6 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from derived.queue_inputs import DAMAGE, ROUNDING_S, WRITE_ONCE
-from derived.queue_storages import POLL_S
 from harness.threads import ThreadLife
 from lychgate.errors import ClosedError, ConfigError, Refused
 from lychgate.queue.store import (
@@ -91,13 +90,14 @@ class Shift:
 
 
 class WatchedStore:
-    poll_interval = POLL_S
-
     def __init__(self, store: Any, node: Node) -> None:
         self._store = store
         self._node = node
         self._world = node.world
         self._checks = node.world.checks
+        # Only SQL has an option for this. The other stores poll too often for a long history.
+        has_option = node.world.storage.has_leases
+        self.poll_interval = store.poll_interval if has_option else node.world.poll_s
         for name in ("lease", "depth", "close", "put_within", "put_within_async"):
             if hasattr(store, name):
                 setattr(self, name, getattr(store, name))

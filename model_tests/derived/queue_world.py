@@ -130,6 +130,7 @@ class World:
         self.scheduler = Scheduler(settings.seed, settings.switching, self._before_time_moves)
         self.history: list[events.Event] = []
         self.limits, self.fsync_frequency, self.time_limit, *_ = settings
+        self.poll_s = self.scheduler.random.randint(3, 10) / 10
         self.storage = STORAGES[storage](self, self.fsync_frequency)
         self.checks = Checks(self)
         self.nodes: list[Node] = []  # These are the live processes.
@@ -400,7 +401,9 @@ class Node:
         registry = Registry()
         names = [name for name in MAX_RETRIES if name != "new" or not is_old_release]
         self._tasks = {name: self._declare(registry, name) for name in names}
-        self.backend: Any = world.storage.open(self.process)
+        # The backend may look for expired dead tasks, but no history is long enough to have any.
+        retention_s = world.scheduler.random.choice([None, None, 10**6])
+        self.backend: Any = world.storage.open(self.process, retention_s)
         kind: Any = aio.Queue if is_async else Queue
         self.queue = kind(
             self.backend,
@@ -435,12 +438,15 @@ class Node:
 
         async def main() -> None:
             self.calls_under_way += 1
+            began = self.world.scheduler.now
             try:
                 await call(*arguments)
             except (QueueClosed, ClosedError):
                 assert self.is_closing, "a queue that is open says that it is closed"
             except STORE_ERRORS:
-                assert self.world.trouble_ends_at > 0, "a call has failed without a fault"
+                assert not self.world.checks.has_recovered_by(began), (
+                    "a call has failed without a fault"
+                )
             finally:
                 self.calls_under_way -= 1
 
@@ -654,7 +660,7 @@ class Node:
         assert is_clean or self.may_cancel, "a coroutine outlives its worker"
         world.checks.check_return(mine[0], error)
         task = asyncio.current_task() if self.loop else None
-        if task in self._cancelled_at and world.checks.is_undisturbed():
+        if task in self._cancelled_at and world.checks.has_recovered_by(self._cancelled_at[task]):
             is_prompt = world.scheduler.now <= self._cancelled_at[task] + CLEAN_UP_S + ROUNDING_S
             assert is_prompt, "a run that is cancelled does not end the grace"
         if mine[0].is_silent:
@@ -819,7 +825,8 @@ class Node:
                 "a task that raised counts as done"
             )
             is_late = world.scheduler.now > began + world.time_limit + ROUNDING_S
-            has_limit = self.is_coroutine(world.works[label].name) and world.checks.is_undisturbed()
+            has_limit = self.is_coroutine(world.works[label].name)
+            is_late &= world.checks.has_recovered_by(began)
             assert not (is_late and has_limit), "a coroutine was not cancelled at its time limit"
 
     def _end_run(

@@ -229,6 +229,10 @@ def test_every_edge_of_one_worker() -> None:
     walk_every_edge(DeadLetter, "DeadLetterAlone")
 
 
+def test_random_behaviours_of_two_tasks() -> None:
+    run_examples(DeadLetter, "DeadLetterKillsTasks", examples=60)
+
+
 @pytest.mark.parametrize("model", ["DeadLetterThreads", "DeadLetter"])
 def test_random_behaviours_of_two_callers(model: str) -> None:
     run_examples(DeadLetter, model, examples=60)

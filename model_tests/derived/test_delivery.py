@@ -3,7 +3,7 @@
 Each rule lets `DeliveryQueue` make one system call. The call, its file and its bytes must be those
 of the specification. After a power cut, the specification says which cells survive, and the test
 builds the files from the bytes that the queue really wrote. harness/twin.py explains `@action`, and
-delivery_system.py explains cells.
+delivery_system.py explains cells. The queue has such small limits that it compacts by itself.
 """
 
 from __future__ import annotations
@@ -16,14 +16,15 @@ from typing import Any
 import pytest
 from hypothesis.stateful import invariant
 
-from derived.delivery_system import REASONS, System, UnlimitedQueue, file_name
-from derived.test_delivery_space import STATES, claim_item
+from derived.delivery_system import REASONS, System, file_name
 from harness.host import STORE
 from harness.twin import State, Twin, action, load
 from harness.walk import run_examples, walk_every_edge
 from lychgate import StorageError
 from lychgate.core.lock import clean_flag
 from lychgate.delivery.errors import DeliveryCorrupt, DeliveryPoisoned, Result
+from lychgate.delivery.queue import DeliveryQueue
+from lychgate.delivery.recovery import Truncation
 from lychgate.delivery.results import Enqueued
 from lychgate.delivery.segments import LOCK
 
@@ -42,14 +43,16 @@ class Delivery(Twin):
     }
 
     def set_up(self) -> None:
-        self.system = System(self.model.constant("Room"), self.model.constant("SegMax"))
+        self.system = System(self)
         self.clean_up.callback(self.system.host.close)
         # This maps each inode to the bytes of its cells.
         self.written: dict[int, list[bytes]] = defaultdict(list)
         self.last_clean_flag = b""
+        self.torn: Truncation | None = None  # The last recovery had to drop this record.
+        self.flipped: dict[str, bytes] = {}  # Another program has changed a bit of these files.
 
     @property
-    def queue(self) -> UnlimitedQueue:
+    def queue(self) -> DeliveryQueue:
         assert self.system.queue is not None, "the open has not returned"
         return self.system.queue
 
@@ -80,6 +83,12 @@ class Delivery(Twin):
 
     @action
     def read_segment(self) -> None:
+        me, self.torn = self.state["me"], None
+        if me["segs"]:
+            name = f"gen{me['gen']}seg{me['segs']}"
+            valid = sum(map(len, self.written[_inodes(self.state)[name]][: 2 * me["last"]]))
+            if rest := len(self._specified_files()[file_name(name)]) - valid:
+                self.torn = Truncation(f"{STORE}/{file_name(name)}", valid, rest)
         self._read()
 
     def _read(self) -> None:
@@ -92,9 +101,9 @@ class Delivery(Twin):
     @action
     def create_segment(self, out: str, then: int) -> None:
         me = self.state["me"]
-        if self.before["pc"] != "idle":
+        if self.before["pc"] == "copy.CreateSegment":
             return self._step("open", file_name(f"gen{me['new']}seg{me['n']}"), out)
-        self._begin_change(*(me["ev"] if out == "ok" else (me["high"] + 1, "pending")))
+        self._begin_change_that_needs_room()
         self._step("open", file_name(f"gen{me['gen']}seg{self.before['me']['segs'] + 1}"), out)
 
     @action
@@ -112,8 +121,8 @@ class Delivery(Twin):
         self._step("fsync", self._file_of(role), out)
 
     @action
-    def unlink_segment(self, out: str) -> None:
-        self._begin(lambda: self.queue.compact())
+    def unlink_segment(self, out: str, then: int) -> None:
+        self._begin_change_that_needs_room()
         active = f"gen{self.before['me']['gen']}"
         segments = [name for name in _inodes(self.before) if name.startswith("gen")]
         old = [name for name in segments if not name.startswith(active)]
@@ -121,7 +130,7 @@ class Delivery(Twin):
 
     @action
     def fsync_queue_dir(self, out: str, then: int) -> None:
-        self._begin(lambda: self.queue.compact())
+        self._begin_change_that_needs_room()
         self._step("fsync_dir", "", out)
 
     # THE MANIFEST, THE FORMAT MARKER, AND CLOSING.
@@ -179,6 +188,13 @@ class Delivery(Twin):
         if hurt == "tail":
             for name, inode in _inodes(self.before).items():
                 self.written[inode][len(_cells(self.before, name)) :] = [b"garbage"]
+        elif hurt == "middle":  # The lost cell stands for any damage to the first record.
+            for name, inode in _inodes(self.before).items():
+                if _cells(self.state, name) != _cells(self.before, name):
+                    data = bytearray(self.system.host.files()[file_name(name)])
+                    record_bytes = sum(map(len, self.written[inode][:2]))
+                    data[self.random.randrange(record_bytes)] ^= 1 << self.random.randrange(8)
+                    self.flipped[file_name(name)] = bytes(data)
         self._mount_in_same_boot()
 
     @action
@@ -212,14 +228,22 @@ class Delivery(Twin):
         if self.state["pc"] != "idle":
             return
         me, stats = self.state["me"], self.queue.stats()
-        items = {
-            it.sequence: REASONS.get(it.reason or "", STATES[it.state]) for it in self.queue.items()
-        }
+        items = self.system.consumer.states(self.queue)
+        items |= {view.sequence: REASONS[view.reason] for view in self.queue.items() if view.reason}
         wanted = {number: st for number, st in enumerate(me["st"], 1) if st != "absent"}
         assert items == wanted, f"the items are {items}"
         assert all(self.queue.read(n).payload == b"%d" % n for n in items), "a payload differs"
         assert stats["sequence_high"] == me["high"], "the highest number differs"
         assert (stats["generation"], stats["segments"]) == (me["gen"], me["segs"]), "log differs"
+        assert self.queue.truncation == self.torn, f"the truncation is {self.queue.truncation}"
+        opened = self.system.process.fs.open_descriptors()
+        assert opened <= 1 + me["segs"], "more than the lock file and the segments are open"
+
+    @invariant()
+    def corruption_is_reported_again(self) -> None:
+        if self.state["pc"] == "corrupt":
+            with pytest.raises(DeliveryCorrupt):
+                self.system.open()
 
     # TAKING A STEP.
 
@@ -228,14 +252,24 @@ class Delivery(Twin):
         if self.before["pc"] == "idle":
             self.system.begin(function)
 
+    def _begin_change_that_needs_room(self) -> None:
+        """Begin the change for which the queue must add a segment, or compact its log."""
+        if self.before["pc"] != "idle":
+            return
+        edge = self.taken[-1]
+        if edge.arguments["out"] != "ok":  # The specification forgets a change that fails at once.
+            others = self.model.allowed(self.before.number, edge.rule)
+            edge = self.random.choice([other for other in others if other.arguments["out"] == "ok"])
+        self._begin_change(*State(self.model.graph, edge.target)["me"]["ev"])
+
     def _begin_change(self, item: int, to: str) -> None:
         def change() -> None:
-            if item > self.queue.stats()["sequence_high"]:
+            if to == "pending":
                 assert self.queue.enqueue(b"%d" % item) == Enqueued(Result.OK, item)
             elif to == "claimed":
-                assert claim_item(self.queue, item).result is Result.OK
-            elif to == "pending":
-                assert self.queue.retry(item, 0) is Result.OK
+                self.system.consumer.claim(self.queue, item)
+            elif to == "delayed":
+                self.system.consumer.retry(self.queue, item)
             elif to == "absent":
                 assert self.queue.ack(item) is Result.OK
             else:
@@ -300,7 +334,7 @@ class Delivery(Twin):
             cells = zip(_cells(self.state, name), self.written[inode], strict=False)
             parts = (bytes(len(data)) if cell == "0" else data for cell, data in cells)
             files[file_name(name)] = b"".join(parts)
-        return files
+        return files | self.flipped
 
 
 def _inodes(state: State) -> dict[str, int]:
@@ -315,6 +349,7 @@ SMALL_MODELS = [
     "DeliveryTinyFaultKill",
     "DeliveryTinyCrash",
     "DeliveryTinyTwice",
+    "DeliveryTinyTwo",
     "DeliveryTinyHurt",
     "DeliveryTorn",
 ]

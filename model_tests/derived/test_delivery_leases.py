@@ -15,17 +15,20 @@ from typing import Any
 import pytest
 from hypothesis.stateful import invariant
 
-from harness.host import STORE, Host
+from derived.delivery_consumer import draw_buffer_sizes
+from derived.disk_files import text
+from harness.host import STORE, Host, HostFs, ShortFs
 from harness.twin import Twin, action
 from harness.walk import run_examples, walk_every_edge
 from lychgate import StorageError
-from lychgate.delivery.errors import DeliveryPoisoned, Result
+from lychgate.delivery.errors import DeliveryLimits, DeliveryLocked, DeliveryPoisoned, Result
 from lychgate.delivery.queue import DeliveryQueue
 from lychgate.delivery.results import Claim, Claimed, Enqueued, Payload
+from lychgate.delivery.segments import LOCK
+from lychgate_conformance.powercut.moment import Moment
 from lychgate_tools.simulator.faults import SimulatedFault
 
 OFFSET_MS = 1_234_567_890_123
-PAYLOAD_BYTES_MAX = 20
 HELD = {"pending": "delayed", "claimed": "leased"}
 
 
@@ -42,16 +45,25 @@ class DeliveryLeases(Twin):
     def set_up(self) -> None:
         self.attempts_max = self.model.constant("AttemptMax")
         self.tick_ms = self.draw(1, 10**8) if self.random.randrange(2) else 1
-        self.limits = {"segment_bytes": self.draw(210, 600), "segments_max": 3}
+        self.payload_max = self.draw(1, 100)
         self.payloads: dict[int, bytes] = {}
+        self.reasons: dict[int, str] = {}
         self.host = Host(None)
+        draw_buffer_sizes(self)
         self._open()
 
     def _open(self) -> None:
-        self.fs = self.host.start().fs
-        self.queue = DeliveryQueue(
-            STORE, payload_bytes_max=PAYLOAD_BYTES_MAX, **self.limits, clock=self._clock, fs=self.fs
-        )
+        """Open the queue with new limits. They admit the model's items, and the one of `fail`."""
+        items = len(self.state["item"]) + 1
+        self.limits = {
+            "items_max": items + self.draw(0, 3),
+            "payload_bytes_max": self.payload_max,
+            "segment_bytes": 64 + 2 * self.payload_max + self.draw(0, 500),
+            "segments_max": items + self.draw(1, 3),
+        }
+        self.fs = self.host.start(self.random.choice([HostFs, ShortFs])).fs
+        self.queue = DeliveryQueue(STORE, **self.limits, clock=self._clock, fs=self.fs)
+        self.has_lock_file = True
 
     def _clock(self) -> float:
         # The extra half millisecond keeps rounding errors from changing the tick.
@@ -68,7 +80,7 @@ class DeliveryLeases(Twin):
     @action
     def enqueue(self) -> None:
         number = self.before["next"]
-        self.payloads[number] = self.random.randbytes(self.random.randint(0, PAYLOAD_BYTES_MAX))
+        self.payloads[number] = self.random.randbytes(self.random.randint(0, self.payload_max))
         assert self.queue.enqueue(self.payloads[number]) == Enqueued(Result.OK, number)
 
     @action
@@ -96,24 +108,59 @@ class DeliveryLeases(Twin):
     def quarantine(
         self, consumer: str, item: int, receipt: int, is_shown: bool, reason: str
     ) -> None:
-        assert self.queue.quarantine(item, reason, receipt if is_shown else None) is Result.OK
+        given = text(self.draw(0, 100)) + reason
+        self.reasons[item] = given.encode()[: self.payload_max].decode(errors="ignore")
+        assert self.queue.quarantine(item, given, receipt if is_shown else None) is Result.OK
 
     # THE FAULTS.
 
     @action
     def fail(self) -> None:
-        self.fs.inject(SimulatedFault(self.fs.calls + self.random.randint(1, 2), errno.EIO))
+        """Let a change fail before it writes, by an error or because its lock file is gone."""
+        if self.random.randrange(4) == 3:
+            self.host.machine.unlink(f"{STORE}/{LOCK}")
+            self.has_lock_file = False
+        else:
+            self.fs.inject(SimulatedFault(self.fs.calls + self.random.randint(1, 2), errno.EIO))
         with pytest.raises(StorageError):
             self.queue.enqueue(b"")
+        if self.has_lock_file:  # Even a poisoned queue keeps other instances out.
+            with pytest.raises(DeliveryLocked):
+                DeliveryQueue(STORE, fs=self.host.start().fs)
 
     @action
     def reopen(self) -> None:
-        """Recover the queue, or open it again after a close or a kill, or do both."""
-        if has_recovered := self.random.randrange(2):
+        """Recover the queue, or open it again after a close, a kill or a power cut, or do both."""
+        has_recovered = self.has_lock_file and self.random.randrange(2)
+        if has_recovered:
             self.queue.recover()
+        elif not self.has_lock_file:
+            with pytest.raises(StorageError):
+                self.queue.recover()
         if not has_recovered or self.random.randrange(2):
-            self.random.choice([self.queue.close, self.fs.kill])()
+            self.random.choice([self.queue.close, self.fs.kill, self._cut_power])()
+            if self.random.randrange(4) == 3:
+                self._try_small_limits()
             self._open()
+
+    def _cut_power(self) -> None:
+        crash, directory = Moment(self.host.machine.disk), self.host.machine.directory
+        assert STORE[1:] in crash.durable_entries(directory("/").number), "the directory is lost"
+        entries = crash.durable_entries(directory(STORE).number)
+        self.host.power_cut({name: crash.durable_content(inode) for name, inode in entries.items()})
+
+    def _try_small_limits(self) -> None:
+        """Check that limits which cannot hold the stored items are rejected."""
+        count = sum(item["st"] not in ("absent", "acked") for item in self.state["item"])
+        too_small = [
+            {"segments_max": 1, "segment_bytes": 64 * count + 59},
+            {"items_max": count - 1},
+        ]
+        for limit in too_small[:count]:
+            with pytest.raises(DeliveryLimits):
+                DeliveryQueue(
+                    STORE, **self.limits | limit, clock=self._clock, fs=self.host.start().fs
+                )
 
     # THE CLOCK. `_clock` reads it from the state, so these rules have nothing left to do.
 
@@ -133,6 +180,15 @@ class DeliveryLeases(Twin):
                 self.queue.claim()
 
     @invariant()
+    def limits_hold(self) -> None:
+        if self.state["poisoned"]:
+            return
+        sizes = [len(data) for name, data in self.host.files().items() if "segment" in name]
+        assert len(sizes) <= self.limits["segments_max"], "the log has too many segments"
+        assert max(sizes, default=0) <= self.limits["segment_bytes"], "a segment is too large"
+        assert self.queue.enqueue(bytes(self.payload_max + 1)) == Enqueued(Result.TOO_LARGE)
+
+    @invariant()
     def items_match(self) -> None:
         if self.state["poisoned"]:
             return
@@ -145,7 +201,7 @@ class DeliveryLeases(Twin):
         for number, view in views.items():
             item = self._item(number)
             until = self._ms(item["until"]) if item["attempt"] else 0
-            wanted = item["attempt"], until, item["reason"]
+            wanted = item["attempt"], until, self.reasons.get(number, "")
             assert (view.attempts, view.until_ms, view.reason) == wanted, f"an item is {view}"
             states = (
                 ("quarantined",) if item["st"] == "quarantined" else ("available", HELD[item["st"]])

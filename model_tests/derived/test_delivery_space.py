@@ -8,21 +8,13 @@ from __future__ import annotations
 
 from hypothesis.stateful import invariant
 
-from harness.host import STORE, Host
+from derived.delivery_consumer import Consumer, draw_buffer_sizes
+from harness.host import STORE, Host, HostFs, ShortFs
 from harness.twin import Twin, action
 from harness.walk import run_examples, walk_every_edge
 from lychgate.delivery.errors import Result
 from lychgate.delivery.queue import DeliveryQueue
-from lychgate.delivery.results import Claimed
-
-STATES = {"available": "pending", "leased": "claimed", "quarantined": "quarantined"}
-
-
-def claim_item(queue: DeliveryQueue, number: int) -> Claimed:
-    """Claim this item regardless of order and leases, which DeliverySpec.tla specifies."""
-    index = queue._index
-    vars(index)["choose"] = lambda now_ms: index.items[number]
-    return queue.claim()
+from lychgate.delivery.results import Enqueued
 
 
 class DeliverySpace(Twin):
@@ -30,46 +22,70 @@ class DeliverySpace(Twin):
 
     def set_up(self) -> None:
         self.sizes = self.model.constant("Payloads")
+        self.reason_max = self.model.constant("ReasonMax")
+        self.limits = {
+            "items_max": self.model.constant("ItemsMax"),
+            "payload_bytes_max": self.reason_max,
+            "segment_bytes": self.model.constant("SegBytes"),
+            "segments_max": self.model.constant("SegMax"),
+        }
+        self.payloads: dict[int, bytes] = {}
+        self.consumer = Consumer()
         self.host = Host(None)
-        self.queue = DeliveryQueue(
-            STORE,
-            items_max=self.model.constant("ItemsMax"),
-            payload_bytes_max=self.model.constant("ReasonMax"),
-            segment_bytes=self.model.constant("SegBytes"),
-            segments_max=self.model.constant("SegMax"),
-            fs=self.host.start().fs,
-        )
+        draw_buffer_sizes(self)
+        self._open()
+
+    def _open(self) -> None:
+        fs = self.host.start(self.random.choice([HostFs, ShortFs])).fs
+        self.queue = DeliveryQueue(STORE, **self.limits, clock=self.consumer.clock, fs=fs)
+
+    def _maybe_reopen(self) -> None:
+        """Sometimes close the queue and open it again, which is no step of the specification."""
+        if self.random.randrange(10) == 9:
+            self.queue.close()
+            self._open()
 
     def _number(self, position: int) -> int:
         return self.queue.items()[position - 1].sequence
 
     @action
     def enqueue(self, size: int) -> None:
-        result = self.queue.enqueue(bytes(size)).result
-        assert result is Result.OK, f"a payload that has room gets {result.name}"
+        number, payload = len(self.payloads) + 1, self.random.randbytes(size)
+        self.payloads[number] = payload
+        enqueued = self.queue.enqueue(payload)
+        assert enqueued == Enqueued(Result.OK, number), f"a payload that has room gets {enqueued}"
+        self._maybe_reopen()
 
     @action
     def claim(self, position: int) -> None:
-        assert claim_item(self.queue, self._number(position)).result is Result.OK
+        self.consumer.claim(self.queue, self._number(position))
+        self._maybe_reopen()
 
     @action
     def retry(self, position: int) -> None:
-        assert self.queue.retry(self._number(position), 0) is Result.OK
+        self.consumer.retry(self.queue, self._number(position))
+        self._maybe_reopen()
 
     @action
     def ack(self, position: int) -> None:
         assert self.queue.ack(self._number(position)) is Result.OK
+        self._maybe_reopen()
 
     @action
     def quarantine(self, position: int, reason: int) -> None:
-        assert self.queue.quarantine(self._number(position), bytes(reason)) is Result.OK
+        number = self._number(position)
+        given = b"r" * (reason + self.draw(0, 200) if reason == self.reason_max else reason)
+        assert self.queue.quarantine(number, given) is Result.OK
+        self._maybe_reopen()
 
     @invariant()
     def items_match(self) -> None:
-        views = self.queue.items()
-        items = [(it.payload_bytes, STATES[it.state], len(it.reason)) for it in views]
-        wanted = [(it["size"], it["st"], it["reason"]) for it in self.state["items"]]
+        views, states = self.queue.items(), self.consumer.states(self.queue)
+        items = [(view.payload_bytes, states[view.sequence], len(view.reason)) for view in views]
+        wanted = [(item["size"], item["st"], item["reason"]) for item in self.state["items"]]
         assert items == wanted, f"the items are {items}"
+        for number in states:
+            assert self.queue.read(number).payload == self.payloads[number], "a payload differs"
 
     @invariant()
     def files_match(self) -> None:
@@ -78,6 +94,8 @@ class DeliverySpace(Twin):
         wanted = self.state["log"], self.state["bytes"]
         assert (log, sum(sizes)) == wanted, f"the segments have the sizes {sizes}"
         assert self.queue.stats()["log_bytes"] == sum(sizes), "log_bytes differs"
+        most = 2 * self.limits["segments_max"] * self.limits["segment_bytes"]
+        assert self.queue.stats()["disk_bytes_max"] == most, "disk_bytes_max differs"
 
     @invariant()
     def other_payloads_are_rejected(self) -> None:

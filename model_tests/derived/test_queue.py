@@ -35,6 +35,7 @@ from hypothesis.stateful import (
     rule,
 )
 
+from derived.queue_checks import DRIFT_S
 from derived.queue_inputs import DAMAGE, ERRORS, REFUSED, WRITE_ONCE
 from derived.queue_storages import LEASE_S, STORAGES
 from derived.queue_world import SECONDS_MAX, How, Node, Settings, Trap, Work, World
@@ -54,6 +55,11 @@ def seconds(least: float = 0, most: float = SECONDS_MAX) -> st.SearchStrategy[fl
     return shares.map(lambda share: (tenths + share) / 10)
 
 
+def with_low_water(limits: Limits) -> st.SearchStrategy[Limits]:
+    marks = st.sampled_from([None, *range(limits.high_water or 0)])
+    return marks.map(lambda low_water: replace(limits, low_water=low_water))
+
+
 LIMITS = st.builds(
     Limits,
     concurrency=st.integers(1, 3),
@@ -63,7 +69,7 @@ LIMITS = st.builds(
     crashes_max=st.integers(1, 3),
     unloadable_timeout=seconds(0, 6),
     store_timeout=st.just(600.0) | seconds(0, 6),
-)
+).flatmap(with_low_water)
 SETTINGS = st.builds(
     Settings,
     LIMITS,
@@ -247,19 +253,33 @@ class QueueMachine(RuleBasedStateMachine):
             return
         try:
             if sys.exception() is self._earlier_error:
+                self._end_faults()
                 self._drain()
                 self._close_all()
                 self._judge()
+                self.world.checks.check_retention()
         finally:
             if sys.exception() is not self._earlier_error and currently_in_test_context():
                 note("\n".join(map(repr, self.world.history)))
             self.world.close()
 
+    def _end_faults(self) -> None:
+        """Leave the processes alone until all deadlines have passed that the faults had suspended.
+
+        A close or a new worker would do what a process has forgotten, and so hide that bug.
+        """
+        world = self.world
+        world.let_pass(1.0)
+        world.traps.clear()
+        if not world.checks.is_undisturbed():
+            recovered_at = max(world.steady_at, world.trouble_ends_at)
+            longest_s = max(world.fsync_frequency, 3 * world.poll_s + DRIFT_S)
+            world.let_pass(max(0.0, recovered_at + longest_s - world.scheduler.now))
+            world.let_pass(0.1)  # The deadlines are checked before time moves.
+
     def _drain(self) -> None:
         """Keep a worker running until nothing is left to do. Start one if none is running."""
         world, scheduler = self.world, self.world.scheduler
-        world.let_pass(1.0)
-        world.traps.clear()
         if scheduler.clock_error < world.highest_clock_error:
             world.set_clock(world.highest_clock_error - scheduler.clock_error)
         began = since = max(scheduler.now, world.trouble_ends_at)

@@ -6,51 +6,44 @@ back, and do not renew a claim whose result was lost, so the twin walks models w
 
 from __future__ import annotations
 
-import atexit
-import math
 from collections.abc import Callable
-from functools import cache, partial
+from functools import partial
 from typing import Any
 
 import pytest
 
-from derived.sql_wire import tap
-from derived.test_sql_store import HEARTBEAT_S, LEASE_S, SqlStore, Thread, own_sqlite, rows_of
+from derived.test_sql_store import TICK_S, SqlStore, Thread, rows_of
 from harness.twin import action
 from harness.walk import walk_every_edge
 from lychgate import ClaimLost, Sql
-from lychgate.clock import SystemClock
-
-
-@cache
-def backend_of(worker: str) -> Sql:
-    database, clock = own_sqlite(), SystemClock()
-    backend = Sql(
-        database.url, 1, heartbeat_interval=HEARTBEAT_S, stale_threshold=LEASE_S, clock=clock
-    )
-    tap(backend, lambda point: database.hook(point))
-    atexit.register(backend._pool.close)
-    return backend
 
 
 class SqlMethods(SqlStore):
     def set_up(self) -> None:
         super().set_up()
         self.tasks: dict[Thread, str] = {}  # A thread keeps its id here until a call has ended it.
-        for worker in self.model.constant("Workers"):
-            backend_of(worker)._callers.clear()
-            caller = backend_of(worker)._caller()
-            # The specification decides when a worker sends a heartbeat.
-            caller.id, caller.is_worker, caller.heartbeat_due = worker, True, math.inf
+        self.backends: dict[str, Sql] = {}
+        self.workers: dict[str, str] = {}  # This maps the ids in the tables to the workers.
+        for worker in sorted(self.model.constant("Workers")):
+            backend = self.database.backend(worker, self.options | {"batch_size": 1})
+            self.backends[worker] = backend
+            self.clean_up.callback(backend.set_running, False)  # It then forgets its claims.
+            self.database.clocks[worker].seconds += TICK_S
+            assert backend.pending_tasks() == []  # This sends the first heartbeat.
+            for (owner_id,) in self.read("SELECT id FROM lychgate_workers"):
+                self.workers.setdefault(owner_id, worker)
+
+    def worker_of(self, owner_id: str) -> str:
+        return self.workers[owner_id]
 
     @action
     def put(self, task: int) -> None:
-        add = partial(backend_of("producer").add_task, "put", None, self.id_of(task))
+        add = partial(self.backend.add_task, "put", None, self.id_of(task))
         assert self.call(add) == self.id_of(task), "add_task has returned another id"
 
     @action
     def claim(self, slot: Thread, answer: str) -> None:
-        self.take_tasks(slot, self.call(backend_of(slot[0]).pending_tasks, answer), answer)
+        self.take_tasks(slot, self.call(self.backends[slot[0]].pending_tasks, answer), answer)
 
     @action
     def finish(self, slot: Thread, outcome: str, answer: str) -> None:
@@ -60,14 +53,15 @@ class SqlMethods(SqlStore):
     @action
     def finish_and_claim(self, slot: Thread, outcome: str, answer: str) -> None:
         assert self.ending(slot, outcome)() == self.held(slot), "the fence is wrong"
-        claim = backend_of(slot[0]).pending_tasks
+        claim = self.backends[slot[0]].pending_tasks
         self.take_tasks(slot, self.call(claim, answer) if answer == "lost" else claim(), answer)
 
     @action
     def heartbeat(self, worker: str) -> None:
-        backend_of(worker)._caller().heartbeat_due = -math.inf
-        again_at = self.call(partial(backend_of(worker).tick, 0.0))
-        assert again_at == pytest.approx(HEARTBEAT_S), f"the next tick is due at {again_at}"
+        interval = self.options["heartbeat_interval"]
+        self.database.clocks[worker].seconds += interval
+        again_at = self.call(partial(self.backends[worker].tick, 0.0))
+        assert again_at == pytest.approx(interval), f"the next tick is due at {again_at}"
 
     def take_tasks(self, slot: Thread, tasks: Any, answer: str) -> None:
         if answer == "answered":
@@ -80,7 +74,7 @@ class SqlMethods(SqlStore):
 
     def ending(self, slot: Thread, outcome: str) -> Callable[[], bool]:
         """Return a call that ends the thread's task, and says whether its claim was still valid."""
-        backend = backend_of(slot[0])
+        backend = self.backends[slot[0]]
 
         def end() -> bool:
             if slot not in self.tasks:  # The task has ended, and only the next claim has failed.

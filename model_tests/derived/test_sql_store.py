@@ -11,15 +11,17 @@ meet such an error at the driver, and must then have changed nothing.
 from __future__ import annotations
 
 import atexit
+from collections import defaultdict
 from collections.abc import Callable, Mapping
 from functools import cache, partial
+from random import Random
 from typing import Any, ClassVar
 from unittest import mock
 
 import pytest
 from hypothesis.stateful import invariant
 
-from derived.disk_files import text
+from derived.disk_files import CODECS, text
 from derived.sql_wire import TROUBLES, Hook, Point, Trouble, sqlite_directory, tap
 from harness.twin import State, Twin, action
 from harness.walk import run_examples, walk_every_edge
@@ -29,6 +31,7 @@ from lychgate.queue.store import Claim, DeadLetter, Done, GiveBack, NewTask, Out
 from lychgate.sql import statements
 from lychgate.sql.driver import Connection
 from lychgate.sql.options import driver_of
+from lychgate.sql.pool import Intercept
 from lychgate.sql.rows import dead_row
 from lychgate.sql.schema import apply
 from lychgate_tools.tlc.values import mapping
@@ -36,7 +39,9 @@ from sql.database import connect_as_application, pass_time
 
 Thread = tuple[str, int]
 NO_SLOT = ("nobody", 0)
-HEARTBEAT_S, LEASE_S = 9000, 15_000
+SETS_OF_OPTIONS = 8
+TICK_S = 10_000
+MARGIN_S = 1000  # The real time that a run takes must never make a claim overdue.
 OUTCOMES: Mapping[str, Outcome] = {
     "Done": Done(),
     "Retry": Retry("Retry", 0.0),
@@ -49,18 +54,59 @@ class NoAnswer(Exception):
     """The client has stopped waiting for a transaction."""
 
 
+class SteppedClock(SystemClock):
+    """The monotonic time of a caller stands still until its next heartbeat is to become due."""
+
+    seconds = 0.0
+
+    def elapsed(self) -> float:
+        return self.seconds
+
+
+def draw_options(random: Random) -> dict[str, Any]:
+    """Return options with which a claim is overdue after two ticks, and a sweep waits for one."""
+    return {
+        "batch_size": random.randint(1, 200),
+        "claim_interval": random.uniform(0.1, 10),
+        "heartbeat_interval": random.randint(MARGIN_S, TICK_S - MARGIN_S),
+        "stale_threshold": TICK_S + random.randint(MARGIN_S, TICK_S - MARGIN_S),
+        "claims_max": random.randint(3, 6),  # No model claims a task more than three times.
+        "pool_size": random.randint(1, 3),
+        "codec": random.choice(CODECS),
+        "dead_tasks_retention_period": random.choice([None, 100 * TICK_S]),
+    }
+
+
 class Database:
-    """A backend that all runs of the machine share. `hook` injects the errors."""
+    """The backends that all runs of the machine share, because opening one takes as long as a run.
+
+    `hook` injects errors into them, and `intercept` holds back their transactions.
+    """
 
     def __init__(self, url: str) -> None:
         apply(driver_of(url, str))
         self.url = url
-        # SQLite's own clock counts milliseconds, so two steps could get the same time.
-        self.backend = Sql(
-            url, heartbeat_interval=HEARTBEAT_S, stale_threshold=LEASE_S, clock=SystemClock()
-        )
         self.hook: Hook = lambda point: None
-        tap(self.backend, lambda point: self.hook(point))
+        self.intercept: Intercept = lambda step, transaction: transaction()
+        # SQLite's own clock counts milliseconds, so two steps could get the same time.
+        self.clocks: dict[str, SteppedClock] = defaultdict(SteppedClock)
+        self._backends: dict[object, Sql] = {}
+
+    def backend(self, caller: str, options: dict[str, Any]) -> Sql:
+        key = caller, *options.items()
+        if key not in self._backends:
+            self._backends[key] = Sql(
+                self.url,
+                **options,
+                clock=self.clocks[caller],
+                intercept=lambda step, transaction: self.intercept(step, transaction),
+            )
+            tap(self._backends[key], lambda point: self.hook(point))
+        return self._backends[key]
+
+    def close(self) -> None:
+        for backend in self._backends.values():
+            backend.close()
 
 
 @cache
@@ -68,7 +114,7 @@ def own_sqlite() -> Database:
     directory = sqlite_directory()
     atexit.register(directory.cleanup)
     database = Database(f"sqlite:///{directory.name}/tasks.db")
-    atexit.register(database.backend.close)
+    atexit.register(database.close)
     return database
 
 
@@ -84,11 +130,12 @@ class SqlStore(Twin):
 
     def set_up(self) -> None:
         self.database = type(self).open_database()
-        self.backend, self.pool = self.database.backend, self.database.backend._pool
+        self.options = draw_options(Random(self.random.randrange(SETS_OF_OPTIONS)))
+        self.backend = self.database.backend("producer", self.options)
+        self.pool = self.backend._pool
         self.store = self.backend.as_store(SystemClock())
-        # An id is this text and the task's number. A claim is overdue after two ticks.
+        # An id is this text and the task's number.
         self.text = text(self.draw(0, 12))
-        self.tick_s = self.random.randint(HEARTBEAT_S + 100, LEASE_S - 100)
         self.claims: dict[Thread, Claim | None] = {}
         self.late: list[Callable[[], object]] = []
         self.application: Any = None
@@ -141,7 +188,9 @@ class SqlStore(Twin):
     @action
     def heartbeat(self, worker: str) -> None:
         pause = self.call(partial(self.store.heartbeat, worker))
-        assert pause == HEARTBEAT_S, f"the next heartbeat comes after {pause} s"
+        assert pause == self.options["heartbeat_interval"], (
+            f"the next heartbeat comes after {pause} s"
+        )
 
     @action
     def leave(self, worker: str) -> None:
@@ -171,7 +220,7 @@ class SqlStore(Twin):
 
     @action
     def tick(self) -> None:
-        self.pool.transact("test", partial(pass_time, seconds=self.tick_s))
+        self.pool.transact("test", partial(pass_time, seconds=TICK_S))
 
     @action
     def freeze(self, worker: str) -> None: ...
@@ -218,7 +267,7 @@ class SqlStore(Twin):
         found = [
             (
                 int(task[-1]),
-                (owner, slot or 1) if owner else NO_SLOT,
+                (self.worker_of(owner), slot or 1) if owner else NO_SLOT,
                 token,
                 count > 0,
                 bool(key),
@@ -229,7 +278,7 @@ class SqlStore(Twin):
         rows = rows_of(state)
         expected = [
             (task, *(rows[task][field] for field in ("slot", "token", "interrupted", "hasKey")))
-            + (f'"{rows[task]["value"]}"'.encode(),)
+            + (self.options["codec"].dumps(rows[task]["value"]),)
             for task in state["db"]["line"]
         ]
         assert found == expected, f"the tasks differ: {found} are stored, and not {expected}"
@@ -296,7 +345,7 @@ class SqlStore(Twin):
             self.late.append(transaction)
             raise NoAnswer
 
-        with mock.patch.object(self.pool, "intercept", keep), pytest.raises(NoAnswer):
+        with mock.patch.object(self.database, "intercept", keep), pytest.raises(NoAnswer):
             call()
 
     def add(self, task: int, put: Callable[[NewTask], Any]) -> None:
@@ -308,6 +357,9 @@ class SqlStore(Twin):
 
     def id_of(self, task: int) -> str:
         return f"{self.text}{task}"
+
+    def worker_of(self, owner_id: str) -> str:
+        return owner_id
 
     def claim_of(self, slot: Thread) -> Claim:
         claim = self.claims[slot]

@@ -63,7 +63,10 @@ class Wal(Twin):
 
     @action
     def write(self, worker: str) -> None:
-        self.system.workers[worker].step()
+        writer = self.system.workers[worker]
+        assert writer.next_call is not None
+        writer.appended_bytes += len(writer.next_call.arguments[1])
+        writer.step()
 
     @action
     def fsync(self, worker: str) -> None:
@@ -90,6 +93,7 @@ class Wal(Twin):
 
     @action
     def fsync_name(self, worker: str) -> None:
+        self.system.workers[worker].appended_bytes = 0
         self.system.workers[worker].step()
 
     # 3. DELETION.
@@ -247,4 +251,4 @@ def test_random_behaviours_with_two_faults() -> None:
 
 
 def test_random_behaviours() -> None:
-    run_examples(Wal, "WalTasks", examples=50)
+    run_examples(Wal, "WalTasks", examples=100)

@@ -33,6 +33,7 @@ class Difference(AssertionError):
     def __init__(self, error: BaseException, steps: list[Edge]) -> None:
         super().__init__("\n  ".join([f"{said(error)}\nThe steps were:", *map(repr, steps)]))
         self.steps = steps
+        self.__cause__ = error
 
 
 class Share(NamedTuple):
@@ -46,11 +47,8 @@ def walk_every_edge(machine: type[Twin], name: str) -> Share:
     """Take every edge of a model, or raise `Difference`. Each path draws other details."""
     model, taken = load(machine, name), set[Edge]()
     for seed, path in enumerate(paths(model)):
-        try:
-            follow(machine(model), path, Random(seed), checked=taken)
-        except Difference as difference:
-            first = _first_difference(machine, model, difference, seed)
-            raise first from first.__cause__
+        if found := follow(machine(model), path, Random(seed), checked=taken):
+            raise _first_difference(machine, model, found, seed)
     return _share(model, taken)
 
 
@@ -62,23 +60,20 @@ def _first_difference(
     The walk checks no invariants after an edge that it knows, so it may notice a bug many steps
     too late. The shortest way to the step that differs often fails too, and is easier to read.
     """
-
-    def replay(path: list[Edge]) -> Difference | None:
-        try:
-            follow(machine(model), path, Random(seed))
-        except Difference as difference:
-            return difference
-        return None
-
-    found = replay(found.steps) or found
+    found = follow(machine(model), found.steps, Random(seed)) or found
     if len(found.steps) < 2:
         return found
     *_, previous, last = found.steps
-    return replay([*model.way_to(previous.target), last]) or found
+    return follow(machine(model), [*model.way_to(previous.target), last], Random(seed)) or found
 
 
-def follow(twin: Twin, path: list[Edge], random: Random, checked: set[Edge] | None = None) -> None:
-    """Take the steps of a path, and check the invariants after each that is not yet `checked`."""
+def follow(
+    twin: Twin, path: list[Edge], random: Random, checked: set[Edge] | None = None
+) -> Difference | None:
+    """Take the steps of a path, and return how the code differs from the specification, or None.
+
+    The invariants are checked after each step that is not yet in `checked`.
+    """
     try:
         twin.start_with(random=random, way=[])
         twin.check()
@@ -90,9 +85,10 @@ def follow(twin: Twin, path: list[Edge], random: Random, checked: set[Edge] | No
                 twin.check()
                 checked.add(edge)
     except FAILURES as error:
-        raise Difference(error, twin.taken) from error
+        return Difference(error, twin.taken)
     finally:
         twin.teardown()
+    return None
 
 
 def paths(model: Model) -> Iterator[list[Edge]]:

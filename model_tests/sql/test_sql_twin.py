@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from contextlib import closing
+
 import pytest
 
 from derived import test_sql_store as twin
@@ -30,7 +32,7 @@ def test_a_server_follows_the_model(
 
     if server.engine == "mariadb":
         monkeypatch.setattr(SqlStore, "put_within", put_after_purge)
-    with database.backend:
+    with closing(database):
         monkeypatch.setattr(twin.SqlStore, "open_database", lambda: database)
         if model in ("SqlKeys", "SqlWithin"):
             walk_every_edge(twin.SqlStore, model)

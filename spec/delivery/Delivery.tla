@@ -52,6 +52,7 @@ CONSTANTS
   SeqMax,    \* sequence numbers are 1..SeqMax
   Room,      \* the number of records in a segment
   SegMax,    \* the number of segments in a generation (L6)
+  AfterClaim,  \* the states to which a caller may change a claimed item
   \* These say how often an open, a compaction, a close or each kind of fault may happen.
   OpenMax, CompactMax, CloseMax, KillMax, CrashMax, FailMax, HurtMax,
   Hurts      \* the kinds of damage that another program may do to the files
@@ -87,10 +88,11 @@ Segments == {SegName(p[1], p[2]) : p \in Places}
 AllNames == Metas \cup Segments
 AllFds == {"seg", "new", "meta"}
 
-\* An item is pending, claimed, or quarantined for one of two reasons.  An item that waits for a
-\* retry is pending, and one that was not accepted yet, or was acked, is absent.
-LiveStates == {"pending", "claimed", "malformed", "refused"}
+\* An item is pending until its first claim, and delayed after a retry.  A quarantine has one of two
+\* reasons.  An item that was not accepted yet, or was acked, is absent.
+LiveStates == {"pending", "claimed", "delayed", "malformed", "refused"}
 States == LiveStates \cup {"absent"}
+ASSUME AfterClaim \subseteq States \ {"pending"}
 
 \* An enqueue writes an item record, and so does a snapshot for each of its items.  A claim, a
 \* retry, an ack and a quarantine write an event record.  The manifest names a generation, the
@@ -227,7 +229,7 @@ Program(step) ==
     [] step = "man.WriteMeta"        -> [ok |-> "man.FsyncMeta"]
     [] step = "man.FsyncMeta"        -> [ok |-> "man.RenameMeta"]
     [] step = "man.RenameMeta"       -> [ok |-> "man.FsyncQueueDir"]
-    [] step = "man.FsyncQueueDir"    -> [ok |-> "idle", old |-> "retire.UnlinkSegment",
+    [] step = "man.FsyncQueueDir"    -> [ok |-> "change", old |-> "retire.UnlinkSegment",
                                          open |-> "fmt.CreateMeta", confirm |-> "clean",
                                          end |-> "ClearFlag", grow |-> "idle"]
     \* The format marker is replaced in the same way.
@@ -236,9 +238,9 @@ Program(step) ==
     [] step = "fmt.FsyncMeta"        -> [ok |-> "fmt.RenameMeta"]
     [] step = "fmt.RenameMeta"       -> [ok |-> "fmt.FsyncQueueDir"]
     [] step = "fmt.FsyncQueueDir"    -> [ok |-> "idle", old |-> "retire.UnlinkSegment"]
-    \* Old generations are deleted last.
-    [] step = "retire.UnlinkSegment" -> [ok |-> "idle", old |-> "retire.UnlinkSegment",
-                                         fail |-> "idle"]
+    \* Old generations are deleted last.  After a compaction comes the change that needed the room.
+    [] step = "retire.UnlinkSegment" -> LET next == IF me.why = "compact" THEN "change" ELSE "idle"
+                                        IN  [ok |-> next, old |-> step, fail |-> next]
     \* A copy that fails before the rename is deleted, because it may have filled the device.
     [] step = "discard.UnlinkSegment" -> [ok |-> "poisoned", old |-> "discard.UnlinkSegment",
                                           fail |-> "poisoned"]
@@ -282,13 +284,20 @@ OkOrEmpty == IF SegsFor(me.st) = 0 THEN "empty" ELSE "ok"
 OkOrOld(f, g) == IF Inactive(f, g) = {} THEN "ok" ELSE "old"
 
 -----------------------------------------------------------------------------
-\* The caller may change an item s to state t.
+\* The caller may change an item s to state t.  A claim can pass over an older item only if a lease
+\* or a delay may hold that item.  A claimed item is claimed again when its lease has expired.
 CallerMayChange(s, t) ==
-  \/ t = "pending" /\ s = me.high + 1                      \* an enqueue
-  \/ t = "claimed" /\ me.st[s] \in {"pending", "claimed"}  \* a claim, also after an expired lease
-  \/ t # "claimed" /\ me.st[s] = "claimed"                 \* a retry, an ack or a quarantine
+  /\ \/ t = "pending" /\ s = me.high + 1                      \* an enqueue
+     \/ t = "claimed" /\ me.st[s] \in {"pending", "delayed"}
+     \/ t \in AfterClaim /\ me.st[s] = "claimed"
+  /\ t = "claimed" => \A older \in 1..(s - 1) : me.st[older] # "pending"
 
-\* The caller may also compact and close the queue, as often as the model allows.
+\* These changes may be written next: any between calls, and after a compaction the one that waits.
+Changes == CASE pc = "idle" -> {e \in Seqs \X States : CallerMayChange(e[1], e[2])}
+             [] pc = "change" -> {me.ev}
+             [] OTHER -> {}
+
+\* A compaction or a close begins, as often as the model allows.
 CallerBegins(what, out) ==
   /\ pc = "idle" /\ left[what] > 0 /\ (out = "ok" \/ left.fails > 0)
   /\ left' = [left EXCEPT ![what] = @ - 1, !.fails = IF out = "ok" THEN @ ELSE @ - 1]
@@ -375,13 +384,17 @@ ReadSegment ==
 (* earlier publications, and makes that durable before it writes anything. *)
 (* Otherwise, three generations could be on the disk at once (L12).        *)
 (***************************************************************************)
-CallerCompacts(out) == CallerBegins("compactions", out)
-Compacting == [NewNumber(me) EXCEPT !.why = "compact"]
+\* A change begins with a compaction if the log is full.  DeliverySpace.tla shows that the queue
+\* admits only as many items as leave room after their snapshot.
+MustCompact == /\ me.segs = SegMax /\ me.last = Room /\ Changes # {}
+               /\ Len(Snapshot(me.st)) < SegMax * Room
+CallerCompacts(out) == CallerBegins("compactions", out) /\ MustCompact
+Compacting == {[NewNumber(me) EXCEPT !.why = "compact", !.ev = e] : e \in Changes}
 
 UnlinkSegment(out) ==
   /\ \/ /\ pc \in {"clean", "retire.UnlinkSegment", "discard.UnlinkSegment"}
         /\ UNCHANGED me /\ Outcome(out)
-     \/ CallerCompacts(out) /\ me' = IF out = "ok" THEN Compacting ELSE me
+     \/ CallerCompacts(out) /\ me' \in IF out = "ok" THEN Compacting ELSE {me}
   /\ Inactive(fs, me.gen) # {}
   /\ LET p == FirstOf(Inactive(fs, me.gen))
          f == FsUnlink(fs, SegName(p[1], p[2]))
@@ -393,14 +406,12 @@ UnlinkSegment(out) ==
 
 CreateSegment(out) ==
   /\ \/ pc = "copy.CreateSegment"
-     \/ pc = "idle" /\ me.segs < SegMax /\ (me.segs = 0 \/ me.last = Room)
+     \/ Changes # {} /\ me.segs < SegMax /\ (me.segs = 0 \/ me.last = Room)
   /\ IF out # "ok" THEN UNCHANGED fs /\ Poisons
-     ELSE IF pc = "idle"
+     ELSE IF pc # "copy.CreateSegment"
      THEN /\ fs' = FsCreate(FsCloseAll(fs, {"seg"}), "seg", SegName(me.gen, me.segs + 1))
           /\ From("grow.CreateSegment", "ok")
-          /\ \E s \in Seqs, t \in States :
-               /\ CallerMayChange(s, t)
-               /\ me' = [me EXCEPT !.segs = @ + 1, !.last = 0, !.ev = <<s, t>>]
+          /\ \E e \in Changes : me' = [me EXCEPT !.segs = @ + 1, !.last = 0, !.ev = e]
      ELSE /\ fs' = FsCreate(fs, "new", SegName(me.new, me.n))
           /\ Ends("ok") /\ UNCHANGED me
   /\ Outcome(out) /\ UNCHANGED <<flag, History>>
@@ -480,7 +491,7 @@ SyncsDir(out) ==
       /\ IF out # "ok" THEN fs' \in FsSyncDirFails(fs) /\ Poisons /\ UNCHANGED History
          ELSE CASE pc \in {"clean", "idle"} ->
                      /\ fs' = f /\ From("clean", OkOrEmpty) /\ UNCHANGED History
-                     /\ me' = [IF pc = "idle" THEN Compacting ELSE me EXCEPT !.n = 1]
+                     /\ \E m \in IF pc = "idle" THEN Compacting ELSE {me} : me' = [m EXCEPT !.n = 1]
                 [] pc \in {"names.FsyncQueueDir", "grow.FsyncQueueDir"} ->
                      fs' = f /\ Ends("ok") /\ UNCHANGED <<me, History>>
                 [] pc = "man.FsyncQueueDir" /\ me.why = "confirm" ->
@@ -509,7 +520,7 @@ RecordFor(s, t) == IF s > me.high THEN ItemRec(s, t) ELSE EventRec(s, t)
 Fits == me.segs > 0 /\ me.last < Room
 Appends(s, t) ==
   \/ pc = "idle" /\ Fits /\ CallerMayChange(s, t)
-  \/ pc = "AppendEvent" /\ me.ev = <<s, t>>
+  \/ pc \in {"change", "AppendEvent"} /\ Fits /\ me.ev = <<s, t>>
 
 AppendEvent(s, t, out) ==
   /\ Appends(s, t)
@@ -568,20 +579,20 @@ HostCrash ==
   /\ fs' \in FsHostCrashes(fs)
   /\ flag' = "lost" /\ me' = NoMemory /\ Goto("down") /\ UNCHANGED History
 
-\* Another program damages a closed queue.  It appends garbage ("tail"), damages a record in an
-\* earlier segment ("middle"), or deletes the manifest ("manifest"), the last record ("record"), or
-\* all files except the lock file ("all").
+\* Another program damages a closed queue.  It appends garbage ("tail"), or deletes the manifest
+\* ("manifest"), the last record ("record"), or all files except the lock file ("all").  Even after
+\* a crash, it may damage the first record of a log that goes on ("middle").
 Foreign(h) ==
-  /\ pc = "down" /\ flag = "clean" /\ hurt = "no" /\ h # "segment"
+  /\ pc = "down" /\ (flag = "clean" \/ h = "middle") /\ hurt = "no" /\ h # "segment"
   /\ \E v \in {Found(fs)} :
        LET i == fs.dir[SegName(v.gen, IF h = "middle" THEN 1 ELSE v.segs)]
            c == IF h = "tail" THEN Append(fs.ino[i].mem, Front[ItemRec(1, "pending")])
                 ELSE IF h = "record" THEN SubSeq(fs.ino[i].mem, 1, 2 * v.last - 2)
-                ELSE [fs.ino[i].mem EXCEPT ![Len(fs.ino[i].mem)] = Nul]
+                ELSE [fs.ino[i].mem EXCEPT ![2] = Nul]
        IN  /\ v.kind = "ok"
            /\ h = "tail" => v.segs > 0
            /\ h = "record" => v.last > 0
-           /\ h = "middle" => v.segs > 1
+           /\ h = "middle" => v.segs > 1 \/ v.last > 1
            /\ Spend("hurts")
            /\ fs' = IF h = "manifest" THEN FsSyncDir(FsUnlink(fs, ManifestFile))
                     ELSE IF h = "all" THEN FsEmpty
@@ -701,25 +712,26 @@ NothingStaysBehind ==
   /\ pc = "ReadMeta" \/ (pc = "down" /\ left.fails = FailMax) => \A d \in AllFds : fs.fd[d] = 0
 
 \* A queue that is down or poisoned can be opened (L11).  An open one takes a new item while it has
-\* room, and can be compacted and closed.  A program that writes can take its next step.
+\* room, compacts a full log, and can be closed.  A program that writes can take its next step.
 WritingStep ==
   \/ UnlinkSegment("ok") \/ CreateSegment("ok") \/ CopyItems("ok") \/ FsyncSegment("ok")
   \/ UnlinkMeta("ok") \/ CreateMeta("ok") \/ WriteMeta("ok") \/ FsyncMeta("ok")
   \/ RenameMeta("ok") \/ FsyncQueueDir("ok") \/ ClearFlag
-  \/ pc = "AppendEvent" /\ AppendEvent(me.ev[1], me.ev[2], "ok")
+  \/ pc \in {"change", "AppendEvent"} /\ AppendEvent(me.ev[1], me.ev[2], "ok")
 \* SELF-CHECK.
 CanGoOn ==
   CASE pc \in {"down", "poisoned"} ->
          left.opens > 0 => ENABLED ((ReadFlag \/ ListQueue) /\ pc' # pc)
     [] pc = "idle" ->
-         /\ \A what \in {"compactions", "closes"} :
+         /\ \A what \in {"closes"} \cup (IF MustCompact THEN {"compactions"} ELSE {}) :
               left[what] > 0 => ENABLED (WritingStep /\ Spent(what))
          /\ me.high < SeqMax /\ (me.segs < SegMax \/ me.last < Room) =>
               ENABLED (AppendEvent(me.high + 1, "pending", "ok") \/ CreateSegment("ok"))
-         \* While there is room, an item can be claimed, and a claim can end in every way.
+         \* While there is room, the first item can be claimed, and a claim can end in every way.
          /\ \A s \in Seqs, t \in States :
               /\ me.segs > 0 /\ me.last < Room
-              /\ me.st[s] = "claimed" \/ <<me.st[s], t>> = <<"pending", "claimed">>
+              /\ \/ me.st[s] = "claimed" /\ t \in AfterClaim
+                 \/ s = 1 /\ me.st[s] \in {"pending", "delayed"} /\ t = "claimed"
               => ENABLED AppendEvent(s, t, "ok")
     [] OTHER -> pc \notin {"SetFlag", "ListQueue", "ReadMeta", "ReadSegment", "corrupt"} =>
                   ENABLED (WritingStep /\ (pc' # pc \/ fs'.dir # fs.dir))
@@ -738,7 +750,8 @@ FailuresPoison ==
   [][IF Spent("fails")
      THEN /\ fs'.dir = fs.dir
           /\ pc' = IF me.why = "end" \/ Spent("closes") THEN "down"
-                   ELSE IF pc = "retire.UnlinkSegment" THEN "idle" ELSE AfterFailure
+                   ELSE IF pc # "retire.UnlinkSegment" THEN AfterFailure
+                   ELSE IF me.why = "compact" THEN "change" ELSE "idle"
      ELSE pc' \in {"poisoned", "discard.UnlinkSegment"} => pc = "discard.UnlinkSegment"]_vars
 
 \* SELF-CHECK.  The flag is clean exactly from the end of a close until the next open or power cut.
@@ -771,10 +784,11 @@ PublishesInOrder ==
           me'.why = "confirm" /\ \E p \in Present(fs) : p[1] # me'.gen
      /\ me.why = "confirm" /\ UNCHANGED left => ManifestOf(fs') = ManifestOf(fs)]_vars
 
-\* SELF-CHECK.  A new item is pending, and only a claim can change a pending item (L1).
+\* SELF-CHECK.  A new item is pending, and only a claim can change a waiting item (L1).
 ClaimComesFirst ==
   pc = "FsyncSegment" =>
-    <<me.st[me.ev[1]], me.ev[2]>> \in {<<"absent", "pending">>, <<"pending", "claimed">>}
+    <<me.st[me.ev[1]], me.ev[2]>> \in {<<"absent", "pending">>}
+                                     \cup ({"pending", "delayed"} \X {"claimed"})
                                      \cup ({"claimed"} \X States)
 
 THEOREM Assumed /\ DeliverySystem => [](TypeOK /\ Promise /\ DamageIsTold /\ FreshNumbers)

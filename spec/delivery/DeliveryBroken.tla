@@ -26,7 +26,7 @@ FsyncQueueDirNotAfter(out) ==
 FsyncQueueDirNotCleaned(out) ==
   \/ pc \in {"clean", "idle"} /\ Inactive(fs, me.gen) = {} /\ out = "ok"
      /\ fs' = fs /\ From("clean", OkOrEmpty) /\ UNCHANGED <<flag, History>>
-     /\ me' = [IF pc = "idle" THEN Compacting ELSE me EXCEPT !.n = 1]
+     /\ \E m \in IF pc = "idle" THEN Compacting ELSE {me} : me' = [m EXCEPT !.n = 1]
      /\ IF pc = "idle" THEN CallerCompacts(out) ELSE UNCHANGED left
   \/ pc \notin {"clean", "idle"} /\ SyncsDir(out) /\ UNCHANGED flag
 

@@ -91,10 +91,12 @@ Enqueue(p) ==
   /\ Log(Bytes(Item(p)))
 
 \* An item can be claimed again when its lease has run out, so it may need any number of records.
-Claim(k) == /\ k <= Len(items) /\ items[k].st \in {"pending", "claimed"}
+\* A claim passes over older items that a lease or a delay holds, but never over a new one.
+MayClaim(k) == items[k].st # "quarantined" /\ \A older \in 1..(k - 1) : items[older].st # "pending"
+Claim(k) == /\ k <= Len(items) /\ MayClaim(k)
             /\ items' = [items EXCEPT ![k].st = "claimed"] /\ Log(ClaimBytes)
 Retry(k) == /\ k <= Len(items) /\ items[k].st = "claimed"
-            /\ items' = [items EXCEPT ![k].st = "pending"] /\ Log(RetryBytes)
+            /\ items' = [items EXCEPT ![k].st = "delayed"] /\ Log(RetryBytes)
 Ack(k) == /\ k <= Len(items) /\ items[k].st = "claimed"
           /\ items' = SubSeq(items, 1, k - 1) \o SubSeq(items, k + 1, Len(items))
           /\ Log(AckBytes)
@@ -122,7 +124,7 @@ Counted == IF log[1] <= 1 THEN bytes = log[2] ELSE bytes \in log[2]..(log[1] * S
 \* Every control record that an item may need has room, so the item can always be finished.
 NeverStuck ==
   \A k \in 1..Len(items) :
-    /\ items[k].st \in {"pending", "claimed"} => HasRoom(ClaimBytes)
+    /\ items[k].st # "quarantined" => HasRoom(ClaimBytes)
     /\ items[k].st = "claimed" => HasRoom(RetryBytes) /\ HasRoom(QuarantineMax)
 
 \* SELF-CHECK.  If the queue is opened again with the same limits, its items are admitted (L12).
@@ -144,9 +146,9 @@ Progress ==
   /\ \A p \in Payloads : Len(items) < ItemsMax /\ Admits(Append(items, Item(p))) =>
                            ENABLED (Enqueue(p) /\ Len(items') = Len(items) + 1)
   /\ \A k \in 1..Len(items) :
-       /\ items[k].st \in {"pending", "claimed"} => ENABLED (Claim(k) /\ items'[k].st = "claimed")
+       /\ MayClaim(k) => ENABLED (Claim(k) /\ items'[k].st = "claimed")
        /\ items[k].st = "claimed" =>
-            /\ ENABLED (Retry(k) /\ items'[k].st = "pending")
+            /\ ENABLED (Retry(k) /\ items'[k].st = "delayed")
             /\ ENABLED (Ack(k) /\ Len(items') = Len(items) - 1)
             /\ \A n \in Reasons : ENABLED (Quarantine(k, n) /\ items'[k].st = "quarantined"
                                                              /\ items'[k].reason = n)

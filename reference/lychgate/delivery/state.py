@@ -24,7 +24,8 @@ from lychgate.delivery.format import (
 )
 from lychgate.delivery.limits import Capacity, holds, item_size, worst_size
 
-_STALE_MAX = 1000
+STALE_MAX = 1000
+"""The heaps are rebuilt when they have this many entries, besides four for each item."""
 
 
 @dataclass(slots=True)
@@ -158,7 +159,7 @@ class ItemIndex:
         self.items[item.sequence] = item
         heappush(self._timed, (item.until_ms, item.sequence))
         self._latest_ms = max(self._latest_ms, item.until_ms - item.length_ms)
-        if len(self._timed) + len(self._ready) > 4 * len(self.items) + _STALE_MAX:
+        if len(self._timed) + len(self._ready) > 4 * len(self.items) + STALE_MAX:
             self._sort_anew()
 
     def _sort_anew(self) -> None:
