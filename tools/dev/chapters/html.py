@@ -15,7 +15,7 @@ from lychgate_conformance import frame
 from lychgate_tools.page import draw
 from lychgate_tools.page.figure import figure
 
-STYLE = draw.STYLE + Path(__file__).with_name("switch.css").read_text(encoding="utf-8")
+STYLE = Path(__file__).with_name("switch.css").read_text(encoding="utf-8")
 
 
 def steps(chapter: Chapter) -> str:

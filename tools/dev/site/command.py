@@ -1,25 +1,24 @@
-"""`./dev site DIR` builds a site from README.md and docs/ in a directory.
+"""`./dev site DIR` builds the site with Sphinx, from the pages and the docstrings of the checkout.
 
-The site consists of plain files, so it opens from the disk without a network or a server. The
-package markdown-it-py parses the Markdown.
+The site consists of plain files, so it opens from the disk without a network or a server.
 
-The exit code is 0 if every link of the site works, 1 if some do not, 2 if that package or the
-checkout is missing, 3 if the directory cannot be written, and 4 for a wrong command line.
+The exit code is 0 if the site was built, and 1 if Sphinx gave a warning or a link is broken. It is
+3 if the directory cannot be written, and 4 for a wrong command line.
 """
 
 from __future__ import annotations
 
 import argparse
-from importlib import import_module
+import subprocess
+import sys
+import tempfile
 from pathlib import Path
 
 from dev.site.links import broken
-from lychgate_tools.check.spec_dir import checkout
-from lychgate_tools.ui import ExitCode, UserError, print_json
+from dev.site.sources import site_sources
+from lychgate_tools.ui import ExitCode, UserError, counted, print_json
 
 EXAMPLE = "./dev site site/"
-_MARK = "lychgate-site.txt"
-"""This file lists the files of a site. We overwrite only a directory that has it."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -32,54 +31,46 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    root = checkout()
-    if root is None:
-        raise UserError(
-            "the site needs the directory docs/. Run this command in a clone of the repository",
-            ExitCode.INCONCLUSIVE,
-        )
-    try:
-        build = import_module("dev.site.build")
-    except ImportError as error:
-        raise UserError(
-            f"the site needs a Markdown parser ({error}). "
-            "Start this command as `./dev site`, which installs it",
-            ExitCode.INCONCLUSIVE,
-        ) from error
     target: Path = args.directory
-    files: dict[str, bytes] = build.site(root)
-    try:
-        _write(target, files)
-    except OSError as error:
-        raise UserError(
-            f"cannot write {target}: {error.strerror}. Name another directory"
-        ) from error
-    problems = broken(target)
-    pages = sum(name.endswith(".html") for name in files)
+    _prepare(target)
+    print("Sphinx is building the site.", file=sys.stderr, flush=True)
+    problems = _run_sphinx(target) + broken(target)
+    pages = len(list(target.rglob("*.html")))
     if args.json:
-        print_json({"directory": str(target), "pages": pages, "broken": problems})
+        print_json({"directory": str(target), "pages": pages, "problems": problems})
     else:
         for problem in problems:
             print(problem)
-        print(f"The site has {pages} pages (broken links: {len(problems)}).")
+        print(f"The site has {pages} pages, and {counted(len(problems), 'problem')}.")
         print(f"Open {target / 'index.html'} in a browser.")
     return ExitCode.SHORT if problems else ExitCode.OK
 
 
-def _write(target: Path, files: dict[str, bytes]) -> None:
-    """Write the site, and delete those files of an older site that the new one does not have."""
-    target.mkdir(parents=True, exist_ok=True)
-    mark = target / _MARK
-    if mark.is_file():
-        for name in set(mark.read_text(encoding="utf-8").splitlines()) - set(files):
-            (target / name).unlink(missing_ok=True)
-    elif any(target.iterdir()):
-        raise UserError(
-            f"{target} contains files that do not belong to a site. Name an empty or new directory",
-            ExitCode.USAGE,
-        )
-    for name, content in files.items():
-        path = target / name
-        path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_bytes(content)
-    mark.write_text("\n".join(sorted(files)) + "\n", encoding="utf-8")
+def _prepare(target: Path) -> None:
+    """Create the directory. Raise `UserError` if it has files, unless they are an earlier site."""
+    marker = target / ".lychgate-site"
+    try:
+        target.mkdir(parents=True, exist_ok=True)
+        if any(target.iterdir()) and not marker.exists():
+            message = f"{target} has files that belong to no site. Name an empty or new directory"
+            raise UserError(message, ExitCode.USAGE)
+        marker.touch()
+    except OSError as error:
+        message = f"cannot write {target}: {error.strerror}. Name another directory"
+        raise UserError(message) from error
+
+
+def _run_sphinx(target: Path) -> list[str]:
+    """Build the site in `target`, and return the lines of Sphinx's warnings and errors."""
+    with tempfile.TemporaryDirectory(prefix="lychgate-site-") as sources:
+        for name, text in site_sources().items():
+            path = Path(sources, name)
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_text(text, encoding="utf-8")
+        command = [sys.executable, "-m", "sphinx", "--fail-on-warning", "--quiet", "--no-color"]
+        command += ["--conf-dir", str(Path(__file__).parent), "--doctree-dir", f"{sources}/.trees"]
+        sphinx = subprocess.run([*command, sources, str(target)], stderr=subprocess.PIPE, text=True)
+    if sphinx.returncode == 0:
+        return []
+    messages = sphinx.stderr.replace(f"{sources}/", "").splitlines()
+    return messages or [f"Sphinx ended with exit code {sphinx.returncode}."]

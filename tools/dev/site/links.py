@@ -1,4 +1,7 @@
-"""Checks that every link of a site leads somewhere, and that no page loads from the network."""
+"""Checks that every link of a site leads somewhere, and that no page loads from the network.
+
+Sphinx checks the links of Markdown, but not those in the HTML that we generate.
+"""
 
 from __future__ import annotations
 
@@ -39,6 +42,7 @@ def broken(directory: Path) -> list[str]:
                     found.append(f"{name}: {target} would be loaded from the network")
                 continue
             where, _, fragment = target.partition("#")
+            where = where.partition("?")[0]
             linked = (path.parent / unquote(where)).resolve() if where else path
             if not linked.is_file():
                 found.append(f"{name}: {target}: no such file")

@@ -27,12 +27,13 @@ _SEE_ALSO = "The same subject comes up in lychgate itself:"
 
 def page(lesson: Lesson) -> str:
     """Return a lesson as one HTML file."""
-    body = f"<main>{as_html(lesson)}</main>\n<script>{SCRIPT}</script>"
+    heading = f"<h1>{escape(lesson.title)}</h1>"
+    body = f"<main>{heading}\n{as_html(lesson)}</main>\n<script>{SCRIPT}</script>"
     return frame.page(lesson.title, body, STYLE)
 
 
 def as_html(lesson: Lesson) -> str:
-    """Return the content of a page that also includes `STYLE`, and `SCRIPT` at its end."""
+    """Return a lesson without its title, for a page that has `STYLE`, and `SCRIPT` at its end."""
     calls = "".join(f"<li><code>{escape(str(it))}</code></li>" for it in lesson.program())
     cut = f'<p class="cut">{_CUTS[lesson.cut]}</p>' if lesson.cut in _CUTS else ""
     guesses = "\n".join(
@@ -42,8 +43,7 @@ def as_html(lesson: Lesson) -> str:
     )
     commands = "".join(f"<li><code>{escape(it)}</code></li>" for it in lesson.commands)
     see_also = f"<p>{_SEE_ALSO}</p>\n<ul>{commands}</ul>" if commands else ""
-    return f"""<h1>{escape(lesson.title)}</h1>
-<section class="lesson">
+    return f"""<section class="lesson">
 <p>{escape(lesson.story)}</p>
 <ol class="calls" aria-label="The program">{calls}</ol>{cut}
 <fieldset><legend>{escape(lesson.question)} Tick all that can happen.</legend>
