@@ -12,9 +12,10 @@ from pathlib import Path
 import pytest
 
 from dev.chapters import evidence, excerpts, markdown, traces
-from dev.chapters.chapter import CORE, ROOT, Chapter, Switch, chapters, switches
+from dev.chapters.chapter import CORE, ROOT, Chapter, Switch, chapters, operators, switches
 from lychgate_conformance.mutants.edits import Edit
 from lychgate_tools.check.spec_dir import own_spec
+from lychgate_tools.page import sources
 from lychgate_tools.page.from_dead_letter import MODULE_PATH
 from lychgate_tools.page.trace import Difference
 from lychgate_tools.ui import UserError
@@ -53,8 +54,9 @@ def test_evidence_that_no_longer_fits_is_recorded_again() -> None:
 @pytest.mark.slow
 def test_a_story_that_the_specification_forbids_is_an_error() -> None:
     [chapter] = [it for it in chapters() if it.name.endswith("lock")]
-    both_lock = [chapter.steps[0], replace(chapter.steps[0], before=(), action="Lock(B)")]
-    task = evidence.story(replace(chapter, steps=both_lock), excerpts.source(MODULE_PATH))
+    second = replace(chapter.steps[0], before=['GiveUp(B, "y")'], action="Lock(B)")
+    both_lock = [chapter.steps[0], second]
+    task = evidence.story(replace(chapter, steps=both_lock))
     with pytest.raises(UserError, match="TLC could not follow"):
         evidence.run_tlc(task)
 
@@ -63,7 +65,7 @@ def test_indentation_makes_evidence_outdated_but_a_comment_does_not() -> None:
     """The column of a conjunct decides to which list it belongs."""
 
     def digest(module: str) -> str:
-        return evidence._digest(evidence.story(chapters()[0], module))
+        return evidence._digest(replace(evidence.story(chapters()[0]), modules={"Story": module}))
 
     module = "A == \\/ /\\ x\n        /\\ y\n"
     assert digest(module) == digest(f"\\* A comment.\n{module}")
@@ -157,7 +159,25 @@ def test_a_counterexample_shows_where_it_differs(switch: Switch) -> None:
     ],
 )
 def test_a_counterexample_says_where_it_can_happen(bug: str, says: str) -> None:
-    assert says in traces.counterexample(f"DeadLetterBroken{bug}").verdict
+    model = f"DeadLetterBroken{bug}"
+    switch = next((switch for switch in switches().values() if switch.model == model), None)
+    assert says in (traces.broken_story(switch) if switch else traces.counterexample(model)).verdict
+
+
+def test_a_switch_loses_the_record_that_its_story_keeps() -> None:
+    assert "Task y has left" in traces.broken_story(switches()["no-fsync-copy"]).steps[-1].violation
+
+
+def test_a_missing_repair_shows_the_half_line_and_the_record_that_has_joined_it() -> None:
+    file = traces.broken_story(switches()["no-repair"]).steps[-1].files[0]
+    assert file.cache == (("torn", "tail"), ("damaged", "y"))
+    assert file.disk == ((file.cache, True),)
+
+
+def test_every_operator_that_a_chapter_shows_is_explained() -> None:
+    defined = sources.definitions(MODULE_PATH, excerpts.source(MODULE_PATH))
+    shown = {name for chapter in chapters() for name in traces.names_in_actions(chapter)}
+    assert shown & defined.keys() == {operator.partition("(")[0] for operator in operators()}
 
 
 @pytest.mark.parametrize("chapter", chapters(), ids=lambda it: it.name)

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from lychgate_conformance.mutants import Mutant, catalogue
+from lychgate_tools.check.spec_dir import own_spec
 from lychgate_tools.ui import ExitCode, UserError, named
 
 ROOT = Path(__file__).parents[3]
@@ -37,6 +38,15 @@ class Switch:
     def model(self) -> str:
         """Return the model that has the same bug: `DeadLetterBrokenNoFsync` for `no-fsync`."""
         return f"DeadLetterBroken{self.name.title().replace('-', '')}"
+
+    @property
+    def replacement(self) -> tuple[str, str]:
+        """Return the names of the correct TLA+ definition and of the broken one.
+
+        They form the first substitution of the model. Any further ones only narrow its search.
+        """
+        correct, broken = re.findall(r"(\w+) <- (\w+)", own_spec().model(self.model).config)[0]
+        return correct, broken
 
     @property
     def path(self) -> str:
@@ -110,8 +120,14 @@ class Chapter:
 
     @property
     def actions(self) -> list[str]:
-        """Return all actions of the story, including those that come before a step."""
-        return [action for step in self.steps for action in (*step.before, step.action)]
+        """Return all actions of the story, including those before a step and after the last."""
+        written = [action for step in self.steps for action in (*step.before, step.action)]
+        return [*written, "A until done", "B until done"]
+
+    @property
+    def switches(self) -> list[Switch]:
+        """Return the switches of the chapter's steps."""
+        return [switches()[step.switch] for step in self.steps if step.switch]
 
 
 @cache
@@ -132,6 +148,11 @@ def switches() -> dict[str, Switch]:
         name: Switch(name, mutant=named("mutant", name, catalogue()), **fields)
         for name, fields in _read(_TEXT / "switches.toml").items()
     }
+
+
+def operators() -> dict[str, str]:
+    """Return the explanation of each TLA+ operator, by its name with its parameters."""
+    return _read(_TEXT / "operators.toml")
 
 
 def _read(path: Path) -> dict[str, Any]:

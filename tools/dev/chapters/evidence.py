@@ -1,6 +1,6 @@
 """Asks TLC and Hypothesis for what the chapters show, and keeps it in `evidence.json`.
 
-TLC computes the states of each story, and the counterexample of each broken model. The file keeps
+TLC computes the states of each story, in the correct design and in each broken one. The file keeps
 a digest of TLC's input next to each result, so a test can tell without Java whether the
 specification has changed since. Hypothesis finds and shrinks a failure for some broken cores.
 """
@@ -19,7 +19,7 @@ from dev.chapters.chapter import Chapter, Switch, chapters, switches
 from lychgate_tools.check.spec_dir import own_spec
 from lychgate_tools.check.spec_text import without_comments
 from lychgate_tools.page.from_dead_letter import Behaviour
-from lychgate_tools.tlc import toolchain
+from lychgate_tools.tlc import cfg, toolchain
 from lychgate_tools.tlc.runner import Runner, TlcTask
 from lychgate_tools.tlc.values import parse, render
 from lychgate_tools.ui import ExitCode, UserError
@@ -27,19 +27,22 @@ from lychgate_tools.ui import ExitCode, UserError
 FILE = Path(__file__).with_name("evidence.json")
 Entry = dict[str, Any]
 
-_STORY = """---- MODULE Story ----
-EXTENDS DeadLetter
-VARIABLE told
+_STORY = r"""---- MODULE Story ----
+EXTENDS DeadLetterBroken
+VARIABLE told  \* the number of the story's actions that are over
 A == <<"A", 1>>
 B == <<"B", 1>>
-Told(n) == told = n /\\ told' = n + 1
-Begin == Init /\\ told = 0
+Onward == told' = told + 1
+Skip == UNCHANGED vars /\ Onward
+Until(p, goal) == IF (goal = "done" \/ Has(p, goal)) /\ ~At(p, goal) /\ ENABLED Step(p)
+                  THEN Step(p) /\ UNCHANGED told ELSE Skip
 Go == {steps}
+Story == Init /\ told = 0 /\ [][Go]_<<vars, told>> /\ WF_<<vars, told>>(Go)
 Unfinished == told < {count}
 ====
 """
-_STORY_CONFIG = """INIT Begin  NEXT Go  INVARIANT Unfinished
-CONSTANTS Workers = {"A", "B"}  Threads = {1}  Tasks = {"x", "y"}
+_STORY_CONFIG = """SPECIFICATION Story
+CONSTANTS Workers = {"A", "B"}  Threads = {1}  Tasks = {"x", "y", "z"}
 """
 
 
@@ -79,35 +82,40 @@ def outdated(entries: dict[str, Entry]) -> dict[str, Callable[[], Entry]]:
 
 
 def tlc_tasks() -> dict[str, TlcTask]:
-    """Return the input of TLC for each story, and for each model that a chapter shows."""
-    spec = own_spec()
-    sources = spec.modules()
-    modules = {name: sources[name] for name in ("DeadLetter", "DeadLetterBroken")}
-    names = [it.model for it in switches().values()]
-    names += [name for it in chapters() for name in it.counterexamples]
-    tasks = {it.name: story(it, modules["DeadLetter"]) for it in chapters()}
-    for model in map(spec.model, names):
-        tasks[model.name] = TlcTask(modules, model.module, model.config)
+    """Return the input of TLC for each story, each switch, and each model that a chapter shows."""
+    tasks = {}
+    for chapter in chapters():
+        tasks[chapter.name] = story(chapter)
+        tasks |= {switch.model: story(chapter, switch) for switch in chapter.switches}
+        for model in map(own_spec().model, chapter.counterexamples):
+            tasks[model.name] = TlcTask(model.modules(), model.module, model.config)
     return tasks
 
 
-def story(chapter: Chapter, module: str) -> TlcTask:
-    """Return a model whose only behaviour is the story of a chapter. Its end is a "violation".
+def story(chapter: Chapter, switch: Switch | None = None) -> TlcTask:
+    """Return a model whose only behaviour is the story of a chapter.
 
     An action of a story is TLA+, in which A and B are callers. "A until Write" lets A take steps
-    until Write is its next one, and "A until done" lets it finish its call.
+    until Write is its next one or it must wait, and "A until done" lets it finish its call.
+
+    The correct design must take every action, and TLC reports the end as a violation. The design
+    of a `switch` skips the actions that it cannot take, and must violate the property of its model.
     """
     steps = []
     for number, action in enumerate(chapter.actions):
         caller, until, goal = action.partition(" until ")
-        if until:
-            reached = f"todo'[{caller}] = << >>" if goal == "done" else f'At({caller}, "{goal}")\''
-            action = f"Step({caller}) /\\ told' = told + (IF {reached} THEN 1 ELSE 0)"
-            steps.append(f"(told = {number} /\\ {action})")
-        else:
-            steps.append(f"(Told({number}) /\\ {action})")
-    story = _STORY.format(steps="\n  \\/ ".join(steps), count=len(chapter.actions))
-    return TlcTask({"DeadLetter": module, "Story": story}, "Story", _STORY_CONFIG)
+        step = f'Until({caller}, "{goal}")' if until else f"{action} /\\ Onward"
+        if switch and not until:
+            step = f"IF ENABLED {action} THEN {step} ELSE Skip"
+        steps.append(f"(told = {number} /\\ {step})")
+    checks = "INVARIANT Unfinished"
+    if switch:
+        config = cfg.parse(own_spec().model(switch.model).config)
+        keyword = "PROPERTY" if config.properties else "INVARIANT"
+        checks = f"{' <- '.join(switch.replacement)}\n{keyword} {' '.join(config.checked)}"
+    modules = own_spec().model("DeadLetterBrokenOriginal").modules()
+    modules["Story"] = _STORY.format(steps="\n  \\/ ".join(steps), count=len(chapter.actions))
+    return TlcTask(modules, "Story", _STORY_CONFIG + checks, deadlock=False)
 
 
 def _digest(task: TlcTask) -> str:
@@ -121,7 +129,7 @@ def run_tlc(task: TlcTask) -> Entry:
     """Run TLC. Each state of the entry has its action, and only the variables that have changed."""
     with Runner(toolchain.find()) as runner:
         verdict = runner.run(task).verdict
-    if verdict.outcome == "error" or (task.root == "Story" and verdict.violated != "Unfinished"):
+    if verdict.outcome != "violates":
         raise UserError(
             f"TLC could not follow {task.root} to its end: {verdict.said} {verdict.detail}. "
             "Correct the chapter's steps in tools/dev/chapters/text.",

@@ -49,8 +49,8 @@ class _Run:
         self._disk: Recorder = crash_state_of({"dead": b""}).mount()
         steps = zip(behaviour.actions, pairwise(behaviour.states), strict=True)
         for action, (before, after) in steps:
-            is_durable = before["disk"] | before["old"] == {before["live"]}
-            assert action != "PowerCut" or is_durable, "we follow only power cuts that lose nothing"
+            is_kept = before["live"] == after["live"]
+            assert action != "PowerCut" or is_kept, "we follow only power cuts that lose nothing"
             moved = [it for it, todo in before["todo"].items() if after["todo"][it] != todo]
             added = before["job"][moved[0]]["add"] if moved else ()
             self._take(action, self._lines(added), self._lines(after["copy"]["file"]["recs"]))

@@ -44,7 +44,8 @@ def _switch(switch: Switch) -> str:
 <div class="sides"><div class="pictures">{figure(damage.files)}</div>
 <div class="code">{"".join(map(draw.excerpt, found.gap))}</div></div>
 {draw.paragraph("said", f"{switch.effect} {found.counterexample.verdict}")}
-<details><summary>How TLC gets to this picture</summary>{trace}</details>
+<details><summary>How the story gets to this picture</summary>{trace}
+{draw.paragraph("said", traces.shortest(switch))}</details>
 {machine}
 <details><summary>What the conformance suite says</summary>
 {draw.paragraph("said", found.suite)}</details>

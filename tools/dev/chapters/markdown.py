@@ -8,13 +8,17 @@ from difflib import unified_diff
 from pathlib import PurePosixPath
 
 from dev.chapters import excerpts, traces
-from dev.chapters.chapter import Chapter, Exercise, Switch, chapters, switches
+from dev.chapters.chapter import Chapter, Exercise, Switch, chapters, operators, switches
 from lychgate_tools.page import draw
 from lychgate_tools.page.figure import describe, figure
 from lychgate_tools.page.trace import Excerpt, Step, Trace
 
 FOLDER = "docs/how-it-works"
 _GENERATED = "<!-- `./dev chapters` makes this page from tools/dev/chapters/text/{}.toml. -->"
+_OPERATORS = """## The operators in these steps
+
+[The overview](README.md#how-to-read-a-step) explains the variables, and the notation of TLA+.
+"""
 
 
 def files() -> dict[str, str]:
@@ -36,11 +40,22 @@ def files() -> dict[str, str]:
 
 def page(chapter: Chapter, steps: str, counterexamples: Mapping[str, str]) -> str:
     """Return the prose of a chapter around its steps, which the site shows in another way."""
-    parts = (f"# {chapter.title}", chapter.before, steps, chapter.after)
+    parts = (f"# {chapter.title}", chapter.before, steps, _operators(chapter), chapter.after)
     text = "\n\n".join(part.strip() for part in (*parts, *_exercise(chapter.exercise)))
     for model, shown in counterexamples.items():
         text = text.replace(f"{{{model}}}", shown)
     return text
+
+
+def _operators(chapter: Chapter) -> str:
+    """Return a section that explains each operator in the TLA+ that the chapter shows."""
+    used = traces.names_in_actions(chapter)
+    rows = [
+        f"| `{operator}` | {meaning} |"
+        for operator, meaning in operators().items()
+        if operator.partition("(")[0] in used
+    ]
+    return "\n".join([_OPERATORS, "| operator | meaning |", "| --- | --- |", *rows])
 
 
 def _steps(chapter: Chapter, pictures: dict[str, str]) -> Iterator[str]:
@@ -97,6 +112,7 @@ def _switch(switch: Switch, pictures: dict[str, str]) -> Iterator[str]:
     for excerpt in found.gap:
         yield from _code(excerpt)
     yield from _counterexample(found.counterexample, switch.model, pictures)
+    yield traces.shortest(switch)
     if found.shrunk:
         yield f"**Hypothesis.** {traces.MACHINE}"
         yield _fenced("text", [*found.shrunk, found.error])
@@ -114,7 +130,8 @@ def _counterexample(trace: Trace, model: str, pictures: dict[str, str]) -> Itera
             rows.append(f"| {number} | `{step.action}` | {step.sentence} |")
     yield f"**✗** {trace.steps[-1].violation} {trace.verdict}"
     yield _picture(trace.steps[-1], model, pictures)
-    yield f"TLC gets to this picture as follows (`{trace.command}`):"
+    command = f" (`{trace.command}`)" if trace.command else ""
+    yield f"These steps lead to that picture{command}:"
     yield "\n".join(rows)
 
 

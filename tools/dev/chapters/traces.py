@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from itertools import accumulate
+from itertools import accumulate, pairwise
 
 from dev.chapters import evidence, excerpts, file_systems
-from dev.chapters.chapter import Chapter, Switch
+from dev.chapters.chapter import Chapter, Switch, chapters
+from lychgate_tools.check.spec_text import without_comments
 from lychgate_tools.page import from_dead_letter
 from lychgate_tools.page.from_dead_letter import MODULE_PATH, Behaviour
 from lychgate_tools.page.trace import Excerpt, Step, Trace
@@ -33,7 +35,7 @@ class Consequences:
 def story(chapter: Chapter) -> Trace:
     """Return the run that a chapter tells, with one step for each of `chapter.steps`."""
     run = whole_story(chapter)
-    told = [state["told"] for state in evidence.behaviour(evidence.load()[chapter.name]).states]
+    told = [state["told"] for state in _behaviour(chapter).states]
     ends = accumulate(len(written.before) + 1 for written in chapter.steps)
     steps = []
     for written, end in zip(chapter.steps, ends, strict=True):
@@ -47,13 +49,30 @@ def story(chapter: Chapter) -> Trace:
 
 def whole_story(chapter: Chapter) -> tuple[Step, ...]:
     """Return every step of a chapter's story, including those that the chapter passes over."""
-    states, _ = evidence.behaviour(evidence.load()[chapter.name])
-    # TLC gives all steps of a story one name, so we take each name from the story or the caller.
-    actions = []
-    for state in states[:-1]:
-        caller, until, _ = chapter.actions[state["told"]].partition(" until ")
-        actions.append(state["todo"][caller, 1][0] if until else caller.partition("(")[0])
-    return from_dead_letter.steps(Behaviour(states, actions), excerpts.source(MODULE_PATH))
+    return from_dead_letter.steps(_behaviour(chapter), excerpts.source(MODULE_PATH))
+
+
+def broken_story(switch: Switch) -> Trace:
+    """Return the story of a switch's chapter in the broken design, up to the violation."""
+    [chapter] = [chapter for chapter in chapters() if switch in chapter.switches]
+    behaviour, violated = _behaviour(chapter, switch), evidence.load()[switch.model]["violated"]
+    steps = from_dead_letter.steps(behaviour, excerpts.source(MODULE_PATH), violated)
+    return Trace(switch.label, steps, verdict=file_systems.where(behaviour, violated))
+
+
+def _behaviour(chapter: Chapter, switch: Switch | None = None) -> Behaviour:
+    """Return the states that TLC has computed for a story, without the skipped actions."""
+    recorded, _ = evidence.behaviour(evidence.load()[switch.model if switch else chapter.name])
+    replaced = dict([switch.replacement]) if switch else {}
+    states, actions = [recorded[0]], []
+    for before, after in pairwise(recorded):
+        if any(before[variable] != after[variable] for variable in before.keys() - {"told"}):
+            # TLC gives all steps of a story one name, so we take it from the story or the caller.
+            caller, until, _ = chapter.actions[before["told"]].partition(" until ")
+            action = before["todo"][caller, 1][0] if until else caller.partition("(")[0]
+            states.append(after)
+            actions.append(replaced.get(action, action))
+    return Behaviour(states, actions)
 
 
 def counterexample(model: str) -> Trace:
@@ -64,11 +83,35 @@ def counterexample(model: str) -> Trace:
     return replace(trace, verdict=file_systems.where(behaviour, entry["violated"]))
 
 
+def names_in_actions(chapter: Chapter) -> set[str]:
+    """Return the names that occur in the bodies of the TLA+ actions which a chapter shows."""
+    shown = [story(chapter), *map(broken_story, chapter.switches)]
+    shown += map(counterexample, chapter.counterexamples)
+    code = {
+        excerpt
+        for trace in shown
+        for step in trace.steps
+        if step.is_shown
+        for excerpt in step.excerpts
+    }
+    actions = ("\n".join(excerpt.lines) for excerpt in code if excerpt.path == MODULE_PATH)
+    bodies = " ".join(without_comments(action).partition("==")[2] for action in actions)
+    return set(re.findall(r'(?<!["\w.])\w+', bodies))  # A string or a field is no name.
+
+
+def shortest(switch: Switch) -> str:
+    """Say how a reader lets TLC search the broken design without the chapter's story."""
+    return (
+        "TLC has computed these steps from the story of this chapter. To let it search for the "
+        f"shortest counterexample, run `lychgate check --trace {switch.model}`."
+    )
+
+
 def consequences(switch: Switch) -> Consequences:
     failure = evidence.load().get(switch.name, {})
     return Consequences(
         gap=excerpts.gap(switch),
-        counterexample=counterexample(switch.model),
+        counterexample=broken_story(switch),
         shrunk=failure.get("steps", ()),
         error=failure.get("error", ""),
         suite=switch.no_scenario or _scenario(switch),

@@ -101,11 +101,16 @@ def steps(behaviour: Behaviour, module: str, violated: str = "") -> tuple[Step, 
 
     found = [Step("", "Init", "The store is empty.", _files(behaviour.states[0]))]
     last_quiescent = start = 1
+    damage: tuple[Piece, ...] = ()
     for action, (before, after) in zip(behaviour.actions, pairwise(behaviour.states), strict=True):
         if _is_quiescent(before):
             last_quiescent = len(found)
         caller = _caller(before, after)
-        taken = _step(action, caller, before, after)
+        if action == "Write" and before["live"]["torn"]:
+            damage += (Piece("torn", "tail"), Piece("damaged", _task(caller, before, after)))
+        elif action == "Rename" or (action == "PowerCut" and before["live"] != after["live"]):
+            damage = ()
+        taken = _with_damage(_step(action, caller, before, after), damage)
         found.append(with_code(taken, [action]))
         if missing := correct.follow(action, caller, before, after):
             gap = _missing(missing, taken, _task(caller, before, after))
@@ -281,6 +286,20 @@ def _files(state: State) -> tuple[File, ...]:
         note = "its rename is not durable yet"
     live = File(LIVE, _content(state["live"]), tuple(survivors), note)
     return (live, *_copy(state), _lock(state), *_logs(state))
+
+
+def _with_damage(step: Step, damage: tuple[Piece, ...]) -> Step:
+    """Add to the dead-letter file the half lines, and the records that have joined them.
+
+    The specification describes a file by its valid records, so its state does not have these.
+    """
+    live, *others = step.files
+    if not damage:
+        return step
+    damaged = (*(live.cache or ()), *damage)
+    written = [left._replace(content=damaged) for left in live.disk if left.content == live.cache]
+    unwritten = () if len(live.disk) == len(written) else live.disk
+    return replace(step, files=(replace(live, cache=damaged, disk=(*unwritten, *written)), *others))
 
 
 def _in_order(state: State) -> list[Any]:
