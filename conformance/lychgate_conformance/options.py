@@ -15,7 +15,7 @@ class Options:
     kinds: Sequence[str] = ()
     """Only these kinds are tried. If this is empty, all are."""
     scenario: str = ""
-    """Only this scenario is played. It is a name, or a text that `script.scenario` reads."""
+    """Only this scenario runs. It is a text, a name, or several names separated by commas."""
     samples: int = 1
     """This multiplies the random scenarios, and the limits for strikes and crash states."""
     seed: int = 0

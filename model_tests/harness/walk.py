@@ -43,13 +43,21 @@ class Share(NamedTuple):
     edges: Counter[str]
 
 
-def walk_every_edge(machine: type[Twin], name: str) -> Share:
-    """Take every edge of a model, or raise `Difference`. Each path draws other details."""
-    model, taken = load(machine, name), set[Edge]()
+def walk_every_edge(machine: type[Twin], name: str, shard: int = 0, shards: int = 1) -> Share:
+    """Take every edge of a model, or raise `Difference`. Each path draws other details.
+
+    Several processes can divide the paths, each with its own number `shard` out of `shards`. An
+    edge counts for the process that has the first path with it.
+    """
+    model, checked, own = load(machine, name), set[Edge](), set[Edge]()
     for seed, path in enumerate(paths(model)):
-        if found := follow(machine(model), path, Random(seed), checked=taken):
+        if seed % shards != shard:
+            checked.update(path)
+            continue
+        own.update(edge for edge in path if edge not in checked)
+        if found := follow(machine(model), path, Random(seed), checked):
             raise _first_difference(machine, model, found, seed)
-    return _share(model, taken)
+    return _share(model, own)
 
 
 def _first_difference(

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import os
+import re
 import shlex
 import signal
 import subprocess
 import sys
 import time
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -24,8 +26,7 @@ pytestmark = pytest.mark.slow
 PLACE = Path("/nowhere")
 PARTS = [
     *main_job.all_parts(PLACE),
-    *main_job.main_parts(PLACE, has_strace=True),
-    *main_job.main_parts(PLACE, has_strace=False),
+    *main_job.main_parts(PLACE),
 ]
 
 
@@ -49,11 +50,11 @@ def test_every_part_with_tlc_selects_models(
     (tmp_path / "spec" / "Other.cfg").write_text("\\* This model holds.\n")
     monkeypatch.chdir(tmp_path)
     assert main([*part.command[1:], "--list"]) == ExitCode.OK
-    assert "Wal" in capsys.readouterr().out
+    assert "DeadLetter" in capsys.readouterr().out
 
 
 def test_a_run_goes_from_the_specification_to_the_suite() -> None:
-    commands = [part.command[1] for part in main_job.main_parts(PLACE, has_strace=True)]
+    commands = [part.command[1] for part in main_job.main_parts(PLACE)]
     assert commands == ["check", "walk", "conform"]
 
 
@@ -86,9 +87,17 @@ def test_the_verdict_names_each_part_that_did_not_pass(code: int) -> None:
     assert main_job.verdict([passed, other], []) == f"1 of 2 parts did not pass: {PARTS[1].name}."
 
 
-def test_the_last_line_says_what_a_machine_without_strace_left_out() -> None:
-    assert "strace" in main_job.left_out(has_strace=False)
-    assert "strace" not in main_job.left_out(has_strace=True)
+def test_without_strace_the_suite_passes_and_names_what_it_has_left_out(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    suite = main_job.main_parts(None)[-1]
+    suite = replace(suite, command=(*suite.command, "--only=calls", "--only=power-cut"))
+    monkeypatch.setenv("PATH", str(tmp_path))
+    [outcome] = main_job._run([suite], tmp_path)
+    assert outcome.code == ExitCode.OK
+    assert re.match(
+        "Not tested here: power-cut, because .*strace", main_job.left_out(outcome.report)
+    )
 
 
 def test_the_directory_must_be_writable(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -136,11 +145,11 @@ def test_a_run_whose_parts_crash_ends_with_a_page_that_has_checked_nothing(
     monkeypatch.delenv("COLUMNS", raising=False)
     (tmp_path / "index.html").write_text("the verdicts of an earlier run")
     assert dev(["run", "--report", str(tmp_path), *everything]) == ExitCode.FAULT
-    *_, handoff, _, _, last = capsys.readouterr().out.splitlines()
+    *_, handoff, _, last = capsys.readouterr().out.splitlines()
     assert handoff.startswith("Handoff") and handoff.count("not checked") == 3
     assert last.endswith(str(tmp_path / "index.html"))
     html = (tmp_path / "index.html").read_text(encoding="utf-8")
-    assert html.count("? not checked") == 18 and "No module named no_such_module" in html
+    assert html.count("? not checked") == 15 and "No module named no_such_module" in html
 
 
 @pytest.mark.parametrize(

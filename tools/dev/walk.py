@@ -37,9 +37,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="N",
         help="run N random examples for each sample (default: 300)",
     )
-    parser.add_argument(
-        "--jobs", type=positive, default=0, metavar="N", help="test N models at once"
-    )
+    parser.add_argument("--jobs", type=positive, default=0, metavar="N", help="use N processes")
 
 
 def run(args: argparse.Namespace) -> int:

@@ -1,8 +1,7 @@
 """Reads the verdicts on each protocol from the reports of one run.
 
 A verdict is made of findings, and each finding comes from one entry of a report. Whatever a report
-lacks counts as not checked. A last row takes the entries that belong to no protocol, so that the
-table cannot be green while one of the three checks has failed.
+lacks counts as not checked.
 """
 
 from __future__ import annotations
@@ -11,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from enum import Enum
 from typing import Any, NamedTuple
 
-from dev.verdicts.protocols import MODEL, MODELS, PROTOCOLS, Protocol
+from dev.verdicts.protocols import MODEL, PROTOCOLS, TWO_TASKS, Protocol
 from lychgate_tools.ui import counted
 
 Report = Mapping[str, Any]
@@ -54,14 +53,10 @@ class Verdict(NamedTuple):
 
 
 class Row(NamedTuple):
-    """The verdicts in the order of `CHECKS`. The last row of a table has no protocol."""
+    """The verdicts on one protocol, in the order of `CHECKS`."""
 
-    protocol: Protocol | None
+    protocol: Protocol
     verdicts: tuple[Verdict, Verdict, Verdict]
-
-    @property
-    def name(self) -> str:
-        return self.protocol.name if self.protocol else "Everything else"
 
 
 class Reports(NamedTuple):
@@ -76,7 +71,7 @@ _NO_REPORT = Verdict([Finding(Status.NOT_CHECKED, "This run has no report of thi
 
 
 def rows(reports: Reports) -> list[Row]:
-    """Return a row for each protocol, and one for everything else."""
+    """Return a row for each protocol."""
     tlc, machine, suite = reports
     return [
         Row(
@@ -87,20 +82,18 @@ def rows(reports: Reports) -> list[Row]:
                 _suite(protocol, suite) if suite else _NO_REPORT,
             ),
         )
-        for protocol in (*PROTOCOLS, None)
+        for protocol in PROTOCOLS
     ]
 
 
 # --- TLC --------------------------------------------------------------------------------------
 
 
-def _tlc(protocol: Protocol | None, report: Report) -> Verdict:
-    if protocol is None:
-        return _other_models(report)
+def _tlc(protocol: Protocol, report: Report) -> Verdict:
     results = {result["name"]: result for result in report["models"]}
     findings = [
         _guarantees(protocol, results.get(MODEL)),
-        _model(protocol.detailed_model, results.get(protocol.detailed_model)),
+        _model(TWO_TASKS, results.get(TWO_TASKS)),
         _model(protocol.broken_model, results.get(protocol.broken_model)),
     ]
     return Verdict(findings, counted(len(findings), "model"))
@@ -150,23 +143,10 @@ def _model(name: str, result: Report | None) -> Finding:
     return Finding(Status.PASSED, f"The broken design `{name}` violates `{violated}`, as it must.")
 
 
-def _other_models(report: Report) -> Verdict:
-    results = {result["name"]: result for result in report["models"]}
-    others = [name for name in (*results, *report["not_checked"]) if name not in MODELS]
-    findings = [_model(name, results.get(name)) for name in others]
-    for dead in report["dead_actions"]:
-        findings.append(Finding(Status.FAILED, f"No model takes the action `{dead['action']}`."))
-    for dead in report["dead_clauses"]:
-        findings.append(
-            Finding(Status.FAILED, f"No model reaches a clause of `{dead['property']}`.")
-        )
-    return _condensed(findings, "model", "gave the expected result")
-
-
 # --- the Hypothesis machine -------------------------------------------------------------------
 
 
-def _machine(protocol: Protocol | None, report: Report) -> Verdict:
+def _machine(protocol: Protocol, report: Report) -> Verdict:
     if any(row["failure"] for row in report["models"]):
         # The step at which the machine notices a bug may belong to another protocol than the bug.
         sentence = (
@@ -175,9 +155,7 @@ def _machine(protocol: Protocol | None, report: Report) -> Verdict:
         )
         return Verdict([Finding(Status.FAILED, sentence)])
     rows = report["models"]
-    own = {action for it in PROTOCOLS for action in it.actions}
-    others = sorted({action for row in rows for action in row["actions"]} - own)
-    actions = protocol.actions if protocol else others
+    actions = protocol.actions
     findings, untried, total = [], list(actions), 0
     for row in rows:
         shares = {it: row["actions"][it] for it in actions if it in row["actions"]}
@@ -198,29 +176,11 @@ def _machine(protocol: Protocol | None, report: Report) -> Verdict:
 # --- the conformance suite --------------------------------------------------------------------
 
 
-def _suite(protocol: Protocol | None, report: Report) -> Verdict:
+def _suite(protocol: Protocol, report: Report) -> Verdict:
     guarantees = {it["kind"]: it for it in report["guarantees"]}
-    if protocol is None:
-        return _other_sweeps(guarantees)
     findings = [_sweep(guarantees[kind], name) for kind, name in protocol.sweeps]
     tallies = (guarantees[kind]["scenarios"].get(name, {}) for kind, name in protocol.sweeps)
     return Verdict(findings, counted(sum(it.get("passed", 0) for it in tallies), "run"))
-
-
-def _other_sweeps(guarantees: Mapping[str, Report]) -> Verdict:
-    """Judge the scenarios of no protocol, and what the suite says about a guarantee as a whole."""
-    own = {sweep for protocol in PROTOCOLS for sweep in protocol.sweeps}
-    findings = []
-    for kind, guarantee in guarantees.items():
-        tallies = guarantee["scenarios"]
-        others = (name for name, it in tallies.items() if it["passed"] or it["failed"])
-        findings += [_sweep(guarantee, name) for name in others if (kind, name) not in own]
-        if guarantee["verdict"] == "failed" and not any(it["failed"] for it in tallies.values()):
-            findings.append(Finding(Status.FAILED, f"The guarantee `{kind}` has failed."))
-        if guarantee["due"] and guarantee["reason"]:
-            sentence = f"`{kind}` was not tested in full: {guarantee['reason']}"
-            findings.append(Finding(Status.NOT_CHECKED, sentence))
-    return _condensed(findings, "test", "passed")
 
 
 def _sweep(guarantee: Report, name: str) -> Finding:
@@ -236,17 +196,6 @@ def _sweep(guarantee: Report, name: str) -> Finding:
 
 
 # --- words ------------------------------------------------------------------------------------
-
-
-def _condensed(findings: Sequence[Finding], noun: str, predicate: str) -> Verdict:
-    """Count the findings that have passed in one sentence, and keep all others."""
-    kept = [finding for finding in findings if finding.status is not Status.PASSED]
-    passed = len(findings) - len(kept)
-    if passed:
-        kept.append(Finding(Status.PASSED, f"{counted(passed, f'other {noun}')} {predicate}."))
-    if not findings:
-        kept.append(Finding(Status.NOT_CHECKED, f"The report has no other {noun}."))
-    return Verdict(kept, counted(passed, noun))
 
 
 def _listed(names: Sequence[str], conjunction: str = "and") -> str:

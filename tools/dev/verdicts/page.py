@@ -10,7 +10,7 @@ from typing import NamedTuple
 from urllib.parse import quote
 
 from dev.verdicts.judge import CHECKS, Report, Reports, Row, Status, Verdict, rows
-from dev.verdicts.protocols import MODEL, Protocol
+from dev.verdicts.protocols import MODEL, TWO_TASKS, Protocol
 from dev.walk import command_of
 from lychgate_conformance import frame
 from lychgate_tools.check.spec_dir import given_spec
@@ -76,10 +76,7 @@ several rows fail. <code>./dev site site/</code> builds the pages that explain e
 
 def _row(row: Row, tlc: Report | None) -> str:
     cells = "".join(map(_cell, CHECKS, row.verdicts))
-    if row.protocol is None:
-        about = "<small>These checks belong to no single protocol.</small>"
-        return f'<tbody><tr><th scope="row">{row.name}{about}</th>{cells}</tr></tbody>\n'
-    head = f"{row.name}<small>{row.protocol.purpose}</small>"
+    head = f"{row.protocol.name}<small>{row.protocol.purpose}</small>"
     broken = _broken_design(row.protocol, tlc) if tlc else ""
     return f'<tbody><tr><th scope="row">{head}</th>{cells}</tr>{broken}</tbody>\n'
 
@@ -131,9 +128,10 @@ def _counterexample(result: Report, tlc: Report, broken: str = "") -> str:
 
 def _failures(reports: Reports) -> Iterator[str]:
     """Yield the evidence for each real failure: a trace, a shrunk example or a finding."""
-    if reports.tlc and (result := _result(MODEL, reports.tlc)) and result["trace"]:
-        title = draw.marked_up(f"`{MODEL}` {result['verdict']}")
-        yield f'<h2 class="bad">{title}</h2>{_counterexample(result, reports.tlc)}'
+    for model in (MODEL, TWO_TASKS):
+        if reports.tlc and (result := _result(model, reports.tlc)) and result["trace"]:
+            title = draw.marked_up(f"`{model}` {result['verdict']}")
+            yield f'<h2 class="bad">{title}</h2>{_counterexample(result, reports.tlc)}'
     for row in reports.machine["models"] if reports.machine else ():
         if row["failure"]:
             title = "The Hypothesis machine has found a difference"
