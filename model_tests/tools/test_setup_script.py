@@ -207,7 +207,7 @@ def test_python_can_be_named(place: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    "name", ["run", "test", "dev", ".ci/run", ".ci/setup", ".ci/newest", ".ci/bare"]
+    "name", ["run", "test", "dev", ".ci/run", ".ci/setup", ".ci/newest", ".ci/bare", ".ci/ordinary"]
 )
 def test_scripts_parse(name: str) -> None:
     done = subprocess.run(["bash", "-n", str(ROOT / name)], capture_output=True, check=False)
