@@ -7,17 +7,17 @@ from collections.abc import Callable
 from contextlib import nullcontext
 from dataclasses import replace
 
-from lychgate_conformance.backend import Backend
 from lychgate_conformance.crashes import BadState, Crashes
 from lychgate_conformance.finding import Finding, Kind, SuggestedFix
-from lychgate_conformance.judge import Effect
+from lychgate_conformance.linearizability import Effect
 from lychgate_conformance.options import Options
 from lychgate_conformance.powercut.fix import prove, within
 from lychgate_conformance.powercut.micro_ops import Ack, Change, Scope
 from lychgate_conformance.powercut.models import FILE_SYSTEMS, Model
 from lychgate_conformance.powercut.replay import Cut
-from lychgate_conformance.powercut.timeline import Missing, Timeline, sync_for
-from lychgate_conformance.script import Scenario, Words
+from lychgate_conformance.powercut.timeline import MissingSync, Timeline, sync_for
+from lychgate_conformance.scenario import Operations, Scenario
+from lychgate_conformance.target import BackendUnderTest
 from lychgate_conformance.trial import crash_states_max, try_crashes, try_history
 
 Evidence = tuple[Finding, BadState | None]
@@ -29,7 +29,7 @@ _PROOF_STATES = 100
 """The proof of a fix tries this many more crash states than the search did."""
 
 
-def diagnose(backend: Backend, finding: Finding, options: Options) -> Finding:
+def diagnose(backend: BackendUnderTest, finding: Finding, options: Options) -> Finding:
     """Return the finding with the shortest scenario that was found, and for a power cut its fix."""
     if finding.scenario is None or finding.effect is Effect.HANGS:  # Each hang takes long.
         return finding
@@ -79,7 +79,7 @@ def _shrunk(
         while size:
             end = len(getattr(scenario, part))
             while end > 0 and most > 0:
-                words: Words = getattr(scenario, part)
+                words: Operations = getattr(scenario, part)
                 left = words[: max(0, end - size)] + words[end:]
                 shorter = replace(scenario, **{part: left})  # type: ignore[arg-type]  # The field varies.
                 if left or part != "during":
@@ -145,7 +145,7 @@ def _fix(bad: BadState, most: int, options: Options) -> SuggestedFix | None:
     return SuggestedFix(_steps(crashes, syncs), len(cuts), sum(map(crashes.is_bad, cuts)))
 
 
-def _earliest(bad: BadState, sync: Missing) -> Missing:
+def _earliest(bad: BadState, sync: MissingSync) -> MissingSync:
     """Move an fsync back to the last change that it covers, because other runs may need it there.
 
     The fsync of a file stays in its call, because a store may batch its writes on purpose. No fsync
@@ -161,7 +161,7 @@ def _earliest(bad: BadState, sync: Missing) -> Missing:
     return sync
 
 
-def _steps(crashes: Crashes, syncs: list[Missing]) -> tuple[str, ...]:
+def _steps(crashes: Crashes, syncs: list[MissingSync]) -> tuple[str, ...]:
     """Say where each fsync belongs. One that an operation needs in each call is named once."""
     log = crashes.recording.disk.log
     steps: dict[object, str] = {}

@@ -12,8 +12,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
-from lychgate_conformance.judge import Effect
-from lychgate_conformance.script import Scenario
+from lychgate_conformance.linearizability import Effect
+from lychgate_conformance.scenario import Scenario
 
 
 class Kind(enum.StrEnum):
@@ -166,6 +166,6 @@ def grouped(failures: Iterable[Finding]) -> list[Finding]:
 
 
 def _rank(finding: Finding) -> tuple[int, int, int, int, int, str]:
-    strikes = len(finding.scenario.strikes) if finding.scenario else 0
+    faults = len(finding.scenario.faults) if finding.scenario else 0
     effect, kind = list(Effect).index(finding.effect), list(Kind).index(finding.kind)
-    return effect, kind, finding.crashes, strikes, len(str(finding.scenario)), finding.name
+    return effect, kind, finding.crashes, faults, len(str(finding.scenario)), finding.name

@@ -18,12 +18,12 @@ from itertools import islice
 from statistics import mode
 from typing import NamedTuple
 
-from lychgate_conformance.backend import Backend
 from lychgate_conformance.crashes import violation_of
 from lychgate_conformance.finding import Finding, Kind
-from lychgate_conformance.gate import Action, SystemCall
-from lychgate_conformance.play import Run, ending, playing
-from lychgate_conformance.script import FILL, Scenario, Word, Workload
+from lychgate_conformance.injector import Action, SystemCall
+from lychgate_conformance.runner import Run, ending, running
+from lychgate_conformance.scenario import FILL, Operation, Scenario, Workload
+from lychgate_conformance.target import BackendUnderTest
 from lychgate_conformance.trial import finding_of, new_store
 
 GROWTH = "growth"
@@ -51,7 +51,7 @@ class Step(NamedTuple):
     """One call of a workload, with the totals up to its end."""
 
     workload: str
-    word: Word
+    word: Operation
     method: str
     shape: Shape
     calls: int
@@ -96,7 +96,7 @@ def is_within(name: str, selection: str) -> bool:
     return all(ours == selected for ours, selected in pairs)
 
 
-def grow(backend: Backend, selection: str, samples: int) -> tuple[Growth, list[Finding]]:
+def grow(backend: BackendUnderTest, selection: str, samples: int) -> tuple[Growth, list[Finding]]:
     """Run the workloads. Return their rare calls, and what has gone wrong without any fault."""
     found: list[RareCall] = []
     ends, findings, methods = [], [], frozenset[str]()
@@ -118,17 +118,17 @@ def grow(backend: Backend, selection: str, samples: int) -> tuple[Growth, list[F
 
 
 def _run_workload(
-    backend: Backend, name: str, workload: Workload, cost_max: float
+    backend: BackendUnderTest, name: str, workload: Workload, cost_max: float
 ) -> tuple[Run, list[Step]]:
     """Run a workload until it has cost enough or a call fails, and then read the whole store."""
     steps: list[Step] = []
     stored_bytes, cost = 0, 0.0
-    watched = Scenario(workload.before, (Word(1, FILL, name),), options=workload.options)
-    with playing(backend, watched) as player:
-        player.do(workload.before)
+    watched = Scenario(workload.before, (Operation(1, FILL, name),), options=workload.options)
+    with running(backend, watched) as runner:
+        runner.do(workload.before)
         for count, word in enumerate(workload.words(), 1):
-            system_calls, moved_bytes = player.watch(word)
-            call = player.run.history[-1]
+            system_calls, moved_bytes = runner.watch(word)
+            call = runner.run.history[-1]
             if call.code and (call.code != "unsupported" or call.method in workload.needs):
                 break
             stored_bytes += word.size
@@ -138,10 +138,10 @@ def _run_workload(
             steps.append(Step(name, word, call.method, shape, count, stored_bytes, cost))
             if cost > cost_max:
                 break
-        player.do(ending(backend))
+        runner.do(ending(backend))
     has_failed = cost <= cost_max
-    done = (*workload.before, Word(1, FILL, name, len(steps) + has_failed))
-    run = replace(player.run, scenario=Scenario(done, options=workload.options))
+    done = (*workload.before, Operation(1, FILL, name, len(steps) + has_failed))
+    run = replace(runner.run, scenario=Scenario(done, options=workload.options))
     lacking = {call.method for call in run.history if call.code == "unsupported"}
     return run, [] if lacking & workload.needs else steps
 
@@ -187,10 +187,10 @@ def _scenario(
     usual distance, in case it tries again soon, and then shortly before a third would be due.
     """
 
-    def fill(start: int, end: int) -> Word:
-        return Word(1, FILL, rare.workload, max(0, end - start), (("skip", str(start)),))
+    def fill(start: int, end: int) -> Operation:
+        return Operation(1, FILL, rare.workload, max(0, end - start), (("skip", str(start)),))
 
-    before = (*workload.before, Word(1, FILL, rare.workload, rare.calls - 1))
+    before = (*workload.before, Operation(1, FILL, rare.workload, rare.calls - 1))
     resume_at = rare.calls + _CALLS_BEFORE_RESTART
     after = (*(step.word for step in steps[rare.calls : resume_at]), *workload.after)
     if len(later) == 2 and later[0].cost - rare.cost <= _NEAR:
@@ -221,9 +221,9 @@ def _sample(found: Sequence[RareCall], samples: int) -> list[RareCall]:
     return chosen[: samples * _SHAPES_MAX] + others[:room]
 
 
-def _happens_again(backend: Backend, rare: RareCall) -> bool:
+def _happens_again(backend: BackendUnderTest, rare: RareCall) -> bool:
     system_calls: list[SystemCall] = []
-    with playing(backend, rare.scenario) as player:
-        player.do(rare.scenario.before)
-        system_calls, _ = player.watch(rare.step.word)
+    with running(backend, rare.scenario) as runner:
+        runner.do(rare.scenario.before)
+        system_calls, _ = runner.watch(rare.step.word)
     return _shape(system_calls) == rare.step.shape

@@ -17,7 +17,7 @@ class Options:
     scenario: str = ""
     """Only this scenario runs. It is a text, a name, or several names separated by commas."""
     samples: int = 1
-    """This multiplies the random scenarios, and the limits for strikes and crash states."""
+    """This multiplies the random scenarios, and the limits for faults and crash states."""
     seed: int = 0
     model: str = "portable"
     """Power cuts follow this file-system model: portable, ext4, xfs or btrfs."""

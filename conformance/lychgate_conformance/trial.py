@@ -9,23 +9,23 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, field, replace
 
-from lychgate_conformance.backend import Backend
-from lychgate_conformance.crashes import BadState, Crashes, Habit, violation_of
+from lychgate_conformance.crashes import BadState, Crashes, MissingSyncPattern, violation_of
 from lychgate_conformance.errors import AdapterError
 from lychgate_conformance.finding import Cause, Finding, Kind, Trigger
-from lychgate_conformance.judge import States, Violation
+from lychgate_conformance.history_text import fault_text, told
+from lychgate_conformance.linearizability import States, Violation
 from lychgate_conformance.options import Options
-from lychgate_conformance.play import Run, play
 from lychgate_conformance.powercut.micro_ops import DataOp
 from lychgate_conformance.powercut.models import MODELS, VERDICT_MODELS
 from lychgate_conformance.powercut.replay import Cut
-from lychgate_conformance.script import Scenario, Then, Word, Words
-from lychgate_conformance.story import strike_text, told
+from lychgate_conformance.runner import Run, play
+from lychgate_conformance.scenario import FaultKind, Operation, Operations, Scenario
+from lychgate_conformance.target import BackendUnderTest
 
 _CRASH_STATES = 30
 """This many crash states of a run come on top of the simple ones. A server gets only these."""
 _CRASH_STATES_AGAIN = 6
-"""A run with a strike, and a recovery, get this many."""
+"""A run with a fault, and a recovery, get this many."""
 _CRASH_STATES_OF_ONE_CALL = 500
 """A scenario that ends with its one interrupted call gets enough for every torn write."""
 
@@ -45,10 +45,10 @@ class Trial:
 
 def kind_of(scenario: Scenario) -> Kind:
     """Return the kind of interruption that a scenario contains."""
-    thens = {it.then for it in scenario.strikes}
-    if any(it.meanwhile for it in scenario.strikes):
+    thens = {it.then for it in scenario.faults}
+    if any(it.meanwhile for it in scenario.faults):
         return Kind.PAUSE
-    if Then.KILL in thens or (not thens and scenario != without_kills(scenario)):
+    if FaultKind.KILL in thens or (not thens and scenario != without_kills(scenario)):
         return Kind.KILL
     return Kind.ERROR if thens else Kind.CALLS
 
@@ -56,18 +56,20 @@ def kind_of(scenario: Scenario) -> Kind:
 def without_kills(scenario: Scenario) -> Scenario:
     """Let each process that a word kills exit normally."""
 
-    def gently(words: Words) -> Words:
+    def gently(words: Operations) -> Operations:
         return tuple(replace(it, verb="exit") if it.verb == "kill" else it for it in words)
 
     before, during, after = map(gently, (scenario.before, scenario.during, scenario.after))
     return replace(scenario, before=before, during=during, after=after)
 
 
-def new_store(backend: Backend) -> States:
+def new_store(backend: BackendUnderTest) -> States:
     return frozenset([backend.model.empty])
 
 
-def try_history(backend: Backend, name: str, scenario: Scenario, records: bool = False) -> Trial:
+def try_history(
+    backend: BackendUnderTest, name: str, scenario: Scenario, records: bool = False
+) -> Trial:
     """Play a scenario, and judge its history."""
     run = play(backend, scenario, records=records)
     violation = violation_of(backend, run, new_store(backend))
@@ -79,37 +81,40 @@ def try_history(backend: Backend, name: str, scenario: Scenario, records: bool =
     return Trial(run, [finding_of(run, violation, kind_of(scenario), name)])
 
 
-def _weaker(backend: Backend, scenario: Scenario) -> Iterator[Scenario]:
+def _weaker(backend: BackendUnderTest, scenario: Scenario) -> Iterator[Scenario]:
     """Yield scenarios with less interruption, the weakest first."""
-    others = tuple(word for strike in scenario.strikes for word in strike.meanwhile)
+    others = tuple(word for fault in scenario.faults for word in fault.meanwhile)
     if kind_of(scenario) is Kind.CALLS:
         return
-    yield without_kills(replace(scenario, strikes=(), after=others + scenario.after))
+    yield without_kills(replace(scenario, faults=(), after=others + scenario.after))
     if others:
-        yield without_kills(replace(scenario, strikes=(), before=scenario.before + others))
-        alone = (replace(it, meanwhile=()) for it in scenario.strikes if it.then is not Then.GO)
-        if strikes := tuple(alone):
-            yield replace(scenario, strikes=strikes, after=others + scenario.after)
-    elif scenario.strikes and backend.capabilities.survives_process_kill:
-        # A strike may only have ended a process that kept acknowledged changes in memory.
-        rest = (Word(1, "kill"), *scenario.after)
+        yield without_kills(replace(scenario, faults=(), before=scenario.before + others))
+        alone = (replace(it, meanwhile=()) for it in scenario.faults if it.then is not FaultKind.GO)
+        if faults := tuple(alone):
+            yield replace(scenario, faults=faults, after=others + scenario.after)
+    elif scenario.faults and backend.capabilities.survives_process_kill:
+        # A fault may only have ended a process that kept acknowledged changes in memory.
+        rest = (Operation(1, "kill"), *scenario.after)
         yield Scenario(scenario.before + rest, options=scenario.options)
 
 
 def finding_of(run: Run, violation: Violation, kind: Kind, name: str) -> Finding:
     """Return the finding for a bad history. It names the operation that was struck, if one was."""
     operation, cause = violation.operation, Cause(Trigger.NOTHING)
-    if run.hits:
-        hit = run.hits[0]
+    if run.injected:
+        hit = run.injected[0]
         if kind is Kind.PAUSE:
             trigger = Trigger.RACE
-        elif hit.strike.then in (Then.SHORT, Then.ALMOST) and "write" in hit.system_call.name:
+        elif (
+            hit.fault.then in (FaultKind.SHORT, FaultKind.ALMOST)
+            and "write" in hit.system_call.name
+        ):
             trigger = Trigger.UNFINISHED_WRITE
         else:
             trigger = Trigger.UNFINISHED_CALL
-        text = f"In {hit.call.method}, {'; later, '.join(map(strike_text, run.hits))}."
+        text = f"In {hit.call.method}, {'; later, '.join(map(fault_text, run.injected))}."
         place = "" if trigger is Trigger.UNFINISHED_WRITE else hit.system_call.name
-        # A lasting failure strikes several operations, of which only one may be at fault.
+        # A lasting failure faults several operations, of which only one may be at fault.
         is_struck = any(it.struck and it.method == operation for it in run.history)
         operation = operation if is_struck else hit.call.method
         cause = Cause(trigger, text, run.roles.of(hit.system_call.path, hit.call.method), place)
@@ -122,12 +127,12 @@ def finding_of(run: Run, violation: Violation, kind: Kind, name: str) -> Finding
 
 
 def try_crashes(
-    backend: Backend,
+    backend: BackendUnderTest,
     kind: Kind,
     name: str,
     scenario: Scenario,
     options: Options,
-    habits: Collection[Habit] = (),
+    habits: Collection[MissingSyncPattern] = (),
     is_enough: Callable[[Finding], bool] = lambda _: False,
     most: int = 0,
 ) -> Trial:
@@ -160,7 +165,7 @@ def try_crashes(
         return False
 
     most = most or crash_states_max(backend, scenario, options)
-    if search(first, most) or scenario.strikes or backend.server is not None:
+    if search(first, most) or scenario.faults or backend.server is not None:
         return trial
     # The power may fail again while the store recovers, which is most likely to write after a loss.
     for cut in sorted(first.good, key=_damage, reverse=True)[: options.samples]:
@@ -176,9 +181,9 @@ def _damage(cut: Cut) -> tuple[bool, int, int]:
     return cut.tear is not None, len(cut.lost), -cut.at
 
 
-def crash_states_max(backend: Backend, scenario: Scenario, options: Options) -> int:
+def crash_states_max(backend: BackendUnderTest, scenario: Scenario, options: Options) -> int:
     """Return how many crash states of a scenario are tried on top of the simple ones."""
-    if scenario.strikes:
+    if scenario.faults:
         return options.samples * _CRASH_STATES_AGAIN
     is_one_call = len(scenario.during) == 1 and not scenario.after and backend.server is None
     return options.samples * (_CRASH_STATES_OF_ONE_CALL if is_one_call else _CRASH_STATES)

@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 
 from examples import EXAMPLES
-from lychgate_conformance import procfs
 from lychgate_conformance.adapter import python_adapter as python_source
-from lychgate_conformance.powercut.strace import strace_path
+from lychgate_conformance.linux import procfs
+from lychgate_conformance.linux.strace import strace_path
 
 STORE = "lychgate_conformance.backends.sqlite_store:Wal"
 LANGUAGES = ("python", "node", "ruby", "c")

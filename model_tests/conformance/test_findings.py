@@ -122,7 +122,7 @@ def test_sqlite_is_not_blamed_for_writing_after_the_failed_fsync_of_its_director
     assert report.exit_code == 0, as_text(report)
 
 
-def test_a_strike_that_never_happens_does_not_pass() -> None:
+def test_a_fault_that_never_happens_does_not_pass() -> None:
     assert run(Target(stores.Folder), Options(scenario="| task:b @500:fail |")).exit_code == 2
 
 

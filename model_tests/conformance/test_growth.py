@@ -12,11 +12,11 @@ import pytest
 
 from conformance import small_stores
 from lychgate_conformance import Options, Target, run
-from lychgate_conformance.gate import Action
-from lychgate_conformance.play import play
+from lychgate_conformance.injector import Action
 from lychgate_conformance.report.data import as_json
 from lychgate_conformance.report.text import as_text
-from lychgate_conformance.script import scenario
+from lychgate_conformance.runner import play
+from lychgate_conformance.scenario import scenario
 from lychgate_conformance.suite import opened
 from mutants.stores.segments import SEGMENT_BYTES, SEGMENTS_MAX, Segments
 

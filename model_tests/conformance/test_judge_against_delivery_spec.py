@@ -15,10 +15,10 @@ from typing import Any, NamedTuple
 import pytest
 
 from harness import graph
-from lychgate_conformance import judge
+from lychgate_conformance import linearizability
 from lychgate_conformance.capabilities import Capabilities
 from lychgate_conformance.models.delivery import Delivery
-from lychgate_conformance.script import Json, Word
+from lychgate_conformance.scenario import Json, Operation
 from lychgate_tools.tlc.values import parse
 
 WITH_LOOK = r"""---- MODULE WithLook ----
@@ -154,21 +154,25 @@ def payload(seq: int) -> Json:
     return {"$": "bytes", "data": f"AAA{seq}"}
 
 
-def after(model: Delivery, states: judge.States, request: Json, reply: Json) -> judge.States:
+def after(
+    model: Delivery, states: linearizability.States, request: Json, reply: Json
+) -> linearizability.States:
     """Return the judge's states after one call. There are none if it rejects the reply."""
-    call = judge.Call(Word(1, request["do"]), 1, request, 1, 2, reply)
+    call = linearizability.Call(Operation(1, request["do"]), 1, request, 1, 2, reply)
     try:
-        return judge.outcomes(model, [call], states)
-    except judge.Violation:
+        return linearizability.outcomes(model, [call], states)
+    except linearizability.Violation:
         return frozenset()
 
 
-def judged(model: Delivery, states: judge.States, offer: Offer) -> judge.States:
+def judged(model: Delivery, states: linearizability.States, offer: Offer) -> linearizability.States:
     results = [{"result": it} for it in REFUSALS] if offer.result == REFUSALS else [offer.result]
     return frozenset().union(*(after(model, states, offer.request, {"ok": it}) for it in results))
 
 
-def walk(spec: Specification, model: Delivery) -> Iterator[tuple[int, judge.States, Offer]]:
+def walk(
+    spec: Specification, model: Delivery
+) -> Iterator[tuple[int, linearizability.States, Offer]]:
     """Yield each offer of each reachable state, with the judge's states before that call."""
     [first] = spec.graph.initial
     opening = {"do": "open", "options": {"now_ms": spec.value(first, "now")}}

@@ -22,9 +22,9 @@ from lychgate_conformance.powercut.paths import dirty_units
 from lychgate_conformance.powercut.replay import Replayer
 from lychgate_conformance.powercut.state import CrashState, crash_state_of
 from lychgate_conformance.powercut.timeline import Timeline
-from lychgate_tools.check.spec_dir import own_spec
 from lychgate_tools.tlc import toolchain
 from lychgate_tools.tlc.runner import Runner, TlcTask
+from lychgate_tools.tlc.spec_dir import own_spec
 from lychgate_tools.tlc.values import parse, render
 
 Call = tuple[str, str]

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from examples import EXAMPLES
-from lychgate_conformance.script import Json
+from lychgate_conformance.scenario import Json
 
 pytestmark = pytest.mark.skipif(not shutil.which("ruby"), reason="Ruby is not installed")
 

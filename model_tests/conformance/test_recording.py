@@ -14,22 +14,22 @@ from pathlib import Path
 
 import pytest
 
-from lychgate_conformance.powercut import strace
-from lychgate_conformance.powercut.calls import RAW, RECORDED
-from lychgate_conformance.powercut.effects import NotUnderstood
+from lychgate_conformance.linux import strace
+from lychgate_conformance.linux.strace import RecordingError, parse
 from lychgate_conformance.powercut.micro_ops import EntryAdd, Scope, Sync, UnitWrite
 from lychgate_conformance.powercut.models import find_model
-from lychgate_conformance.powercut.recording import (
+from lychgate_conformance.powercut.replay import Cut, Replayer
+from lychgate_conformance.powercut.state import Symlink, crash_state_of
+from lychgate_conformance.powercut.timeline import Timeline
+from lychgate_conformance.recorder.calls import RAW, RECORDED
+from lychgate_conformance.recorder.effects import NotUnderstood
+from lychgate_conformance.recorder.recording import (
     Recording,
     Unexplained,
     read_trace,
     record,
     snapshot,
 )
-from lychgate_conformance.powercut.replay import Cut, Replayer
-from lychgate_conformance.powercut.state import Symlink, crash_state_of
-from lychgate_conformance.powercut.strace import RecordingError, parse
-from lychgate_conformance.powercut.timeline import Timeline
 
 pytestmark = pytest.mark.skipif(
     strace.strace_path() is None, reason="strace is not installed: apt install strace"

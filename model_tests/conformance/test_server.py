@@ -16,7 +16,7 @@ import pytest
 from conformance.languages import survivors
 from conformance.test_pytest_plugin import run_pytest
 from examples.third_party import servers
-from lychgate_conformance.powercut.strace import strace_path
+from lychgate_conformance.linux.strace import strace_path
 from lychgate_tools.cli import main
 
 LISTENS = """

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from lychgate_conformance.powercut.strace import (
+from lychgate_conformance.linux.strace import (
     Gone,
     Syscall,
     TraceError,

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from derived.test_queue import quiet, search  # noqa: F401
-from derived.test_queue_stories import sweep
-from harness.judge import Rejected
+from derived.queue.test_queue import quiet, search  # noqa: F401
+from derived.queue.test_queue_stories import sweep
 from harness.machines import machine_of
+from harness.queue_history import Rejected
 from harness.walk import Difference, walk_every_edge
 from lychgate_conformance.mutants import Mutant, catalogue, planted
 

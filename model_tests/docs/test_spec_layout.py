@@ -13,9 +13,9 @@ from pathlib import Path
 
 import pytest
 
-from lychgate_tools.check.spec_dir import Spec
-from lychgate_tools.check.spec_text import Source, imports, without_comments
 from lychgate_tools.tlc import cfg, java, toolchain
+from lychgate_tools.tlc.spec_dir import Spec
+from lychgate_tools.tlc.spec_text import Source, imports, without_comments
 
 ROOT = Path(__file__).resolve().parents[2]
 SPEC = Spec(ROOT / "spec")

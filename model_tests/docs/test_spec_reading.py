@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from lychgate_tools.check.spec_dir import Spec
 from lychgate_tools.tlc import sany, toolchain
+from lychgate_tools.tlc.spec_dir import Spec
 
 ROOT = Path(__file__).resolve().parents[2]
 MODULES = Spec(ROOT / "spec").modules()

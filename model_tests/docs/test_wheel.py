@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from lychgate_tools.check.spec_dir import Spec
+from lychgate_tools.tlc.spec_dir import Spec
 
 ROOT = Path(__file__).resolve().parents[2]
 

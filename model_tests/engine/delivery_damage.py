@@ -32,10 +32,10 @@ from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.machine import Machine
 
 PATH = "/q"
-LIMITS = Capacity(items_max=9, payload_bytes_max=8, segment_bytes=280, segments_max=2)
+LIMITS = Capacity(max_items=9, max_payload_bytes=8, segment_bytes=280, max_segments=2)
 Files = dict[str, bytes]
 SEGMENT = f"q/{segment_name(0, 1)}"
-WIDE = Capacity(items_max=9, payload_bytes_max=8, segment_bytes=2000, segments_max=2)
+WIDE = Capacity(max_items=9, max_payload_bytes=8, segment_bytes=2000, max_segments=2)
 
 
 @dataclass(frozen=True)
@@ -250,7 +250,7 @@ def histories() -> None:
 
 
 MANY = ["a", "b", "claim", "retry", "claim", "retry", "claim"]
-SHORT = Capacity(items_max=9, payload_bytes_max=8, segment_bytes=200, segments_max=9)
+SHORT = Capacity(max_items=9, max_payload_bytes=8, segment_bytes=200, max_segments=9)
 
 
 def segments() -> None:

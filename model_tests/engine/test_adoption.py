@@ -12,7 +12,7 @@ import pytest
 from engine.faults import ERRNOS, Fault, Store
 from engine.queue_apps import JOB, PATIENCE_S
 from lychgate import Disk, Limits, Queue, Registry, StorageError
-from lychgate.queue import adapter
+from lychgate.queue import backend_store
 
 
 def values(disk: Disk) -> list[object]:
@@ -74,8 +74,8 @@ def test_a_process_without_a_worker_warns_once(
         warnings.append(text % values)
         warned.set()
 
-    monkeypatch.setattr(adapter, "WARN_AFTER_S", 0.05)
-    monkeypatch.setattr("lychgate.queue.adapter.log.warning", warn)
+    monkeypatch.setattr(backend_store, "WARN_AFTER_S", 0.05)
+    monkeypatch.setattr("lychgate.queue.backend_store.log.warning", warn)
     with Queue(Disk(tmp_path), registry=tasks) as queue:
         if has_run:
             queue.run(until_idle=True)
@@ -93,7 +93,7 @@ def test_a_process_with_a_worker_does_not_warn(
 
     @tasks.task
     def work() -> None:
-        monkeypatch.setattr(adapter, "WARN_AFTER_S", 0.0)
+        monkeypatch.setattr(backend_store, "WARN_AFTER_S", 0.0)
         queue.enqueue(work, delay=3600)
         time.sleep(0.1)
 

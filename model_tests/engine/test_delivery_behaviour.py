@@ -196,7 +196,7 @@ def test_every_item_ends() -> None:
             else:
                 ended = desk.queue.quarantine(claim.sequence, "r" * 5000, None)
                 assert ended is Result.OK
-        assert desk.queue.stats()["log_bytes"] * 2 <= limits.disk_bytes_max
+        assert desk.queue.stats()["log_bytes"] * 2 <= limits.max_disk_bytes
 
 
 def test_second_is_locked_out() -> None:

@@ -22,10 +22,10 @@ def test_other_limits() -> None:
     files = made(["a", "b", "claim"])
     whole, _, _ = opened(files)
     assert isinstance(whole, FoundItems) and len(whole.items) == 2
-    small = Capacity(items_max=9, payload_bytes_max=8, segment_bytes=200, segments_max=1)
+    small = Capacity(max_items=9, max_payload_bytes=8, segment_bytes=200, max_segments=1)
     assert isinstance(opened(files, small)[0], DeliveryLimits)
     assert isinstance(opened(files, Capacity(1, 8, 280, 2))[0], DeliveryLimits)
-    narrow = Capacity(items_max=9, payload_bytes_max=8, segment_bytes=140, segments_max=9)
+    narrow = Capacity(max_items=9, max_payload_bytes=8, segment_bytes=140, max_segments=9)
     found, opening, after = opened(files, narrow)
     assert found == whole
     assert max(len(v) for k, v in after.items() if "segment" in k) <= 140

@@ -169,10 +169,10 @@ def test_concurrent_use_is_rejected(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "options",
     [
-        {"items_max": 0},
+        {"max_items": 0},
         {"segment_bytes": -1},
-        {"segments_max": True},
-        {"payload_bytes_max": 1.5},
+        {"max_segments": True},
+        {"max_payload_bytes": 1.5},
         {"segment_bytes": 2**40},
     ],
 )
@@ -185,7 +185,7 @@ def test_invalid_options_are_rejected(tmp_path: Path, options: dict[str, Any]) -
 
 def test_tiny_limits_take_nothing(tmp_path: Path) -> None:
     """A queue that is too small for any item still opens, and rejects every item (L9)."""
-    with DeliveryQueue(tmp_path, segment_bytes=50, segments_max=1) as queue:
+    with DeliveryQueue(tmp_path, segment_bytes=50, max_segments=1) as queue:
         assert queue.enqueue(b"").result is Result.TOO_LARGE
         assert queue.claim().result is Result.EMPTY
         assert queue.stats()["sequence_high"] == 0
@@ -236,7 +236,7 @@ def test_memory_does_not_hold_payloads(tmp_path: Path) -> None:
             reads.append(size)
             return super().read(fd, offset, size)
 
-    with DeliveryQueue(tmp_path, payload_bytes_max=2**20, fs=CountingFs()) as queue:
+    with DeliveryQueue(tmp_path, max_payload_bytes=2**20, fs=CountingFs()) as queue:
         reads.clear()
         for _ in range(3):
             queue.enqueue(bytes(2**20))

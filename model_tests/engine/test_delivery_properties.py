@@ -1,7 +1,7 @@
 """Test the delivery queue's pure functions for packing, names, records and reasons.
 
 CrossHair cannot explore every path through `struct`, regular expressions or long lists, so
-Hypothesis tests these functions. CrossHair confirms the arithmetic, in derived/contracts.py.
+Hypothesis tests these functions. CrossHair confirms the arithmetic, in derived/proofs/contracts.py.
 """
 
 from __future__ import annotations

@@ -239,7 +239,7 @@ def test_an_interrupted_delivery_queue_is_poisoned_or_right(
     """Every item can still be claimed, and `close` frees the lock and the descriptors (L3, L11)."""
     monkeypatch.setattr(os_fs, "_fsync", lambda fd: None)
     seconds = count()
-    options: dict[str, Any] = {"payload_bytes_max": 8, "segment_bytes": 400, "segments_max": 1}
+    options: dict[str, Any] = {"max_payload_bytes": 8, "segment_bytes": 400, "max_segments": 1}
     options["clock"] = lambda: next(seconds)
     descriptors = len(os.listdir("/dev/fd"))
     for place in count():

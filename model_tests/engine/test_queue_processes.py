@@ -84,7 +84,7 @@ if "patient" in orders:
 
 TASKS = {it.__name__: it for it in (stuck, patient, stuck_loop, killer, interrupted, parent)}
 grace = 0.05 if "hasty" in orders else 30.0
-limits = Limits(concurrency=2, grace=grace, crashes_max=2)
+limits = Limits(concurrency=2, grace=grace, max_crashes=2)
 
 def enqueued():
     for order in orders:
@@ -229,7 +229,7 @@ def test_a_second_sigint_ends_the_grace_period(kind: str, tmp_path: Path) -> Non
 
 
 def test_a_task_that_kills_its_worker_becomes_a_dead_task(kind: str, tmp_path: Path) -> None:
-    """A task that kills its worker becomes a dead task at `crashes_max`, and the others run.
+    """A task that kills its worker becomes a dead task at `max_crashes`, and the others run.
 
     See requirement U7.
     """

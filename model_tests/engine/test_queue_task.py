@@ -198,7 +198,7 @@ def test_the_common_registry() -> None:
         {"low_water": -1},
         {"enqueue_timeout": -1.0},
         {"grace": float("nan")},
-        {"crashes_max": 0},
+        {"max_crashes": 0},
         {"high_water": 0},
         {"low_water": 5},
         {"store_timeout": -1.0},

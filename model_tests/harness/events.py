@@ -18,7 +18,7 @@ class Rules:
     """Holds what the judge must know about the store and the limits."""
 
     atomic: bool = True  # This is False on disk, where a task moves to the dead tasks in two steps.
-    crashes_max: int = 3
+    max_crashes: int = 3
 
 
 @dataclass(frozen=True)

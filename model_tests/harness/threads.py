@@ -8,7 +8,7 @@ from __future__ import annotations
 from functools import cache
 
 from harness import graph
-from harness.judge import Rejected
+from harness.queue_history import Rejected
 from lychgate_tools.tlc.values import render
 
 _PLAIN = "MarkAlone BeginRun Finish IsRefused Leave Wait EndLease Stop EndGrace GiveUp Restart"

@@ -15,7 +15,7 @@ from typing import NamedTuple
 import pytest
 
 from harness.search import run_machine
-from harness.twin import Edge, Model, Twin, action_of, load
+from harness.spec_machine import Edge, Model, SpecMachine, action_of, load
 
 DETOUR_MAX = 30
 """A path takes at most this many known edges in a row, to get to one that was not yet taken."""
@@ -43,7 +43,9 @@ class Share(NamedTuple):
     edges: Counter[str]
 
 
-def walk_every_edge(machine: type[Twin], name: str, shard: int = 0, shards: int = 1) -> Share:
+def walk_every_edge(
+    machine: type[SpecMachine], name: str, shard: int = 0, shards: int = 1
+) -> Share:
     """Take every edge of a model, or raise `Difference`. Each path draws other details.
 
     Several processes can divide the paths, each with its own number `shard` out of `shards`. An
@@ -61,7 +63,7 @@ def walk_every_edge(machine: type[Twin], name: str, shard: int = 0, shards: int 
 
 
 def _first_difference(
-    machine: type[Twin], model: Model, found: Difference, seed: int
+    machine: type[SpecMachine], model: Model, found: Difference, seed: int
 ) -> Difference:
     """Replay a failed path with all invariants, and return the earliest step that differs.
 
@@ -76,7 +78,7 @@ def _first_difference(
 
 
 def follow(
-    twin: Twin, path: list[Edge], random: Random, checked: set[Edge] | None = None
+    twin: SpecMachine, path: list[Edge], random: Random, checked: set[Edge] | None = None
 ) -> Difference | None:
     """Take the steps of a path, and return how the code differs from the specification, or None.
 
@@ -131,10 +133,10 @@ def _detour(model: Model, state: int, untried: list[list[Edge]]) -> list[Edge] |
 
 
 def run_examples(
-    machine: type[Twin],
+    machine: type[SpecMachine],
     name: str,
     examples: int,
-    runs: list[Twin] | None = None,
+    runs: list[SpecMachine] | None = None,
     *,
     shrinks: bool = True,
     repeatable: bool = False,
@@ -145,7 +147,7 @@ def run_examples(
     """
     model, twins = load(machine, name), [] if runs is None else runs
 
-    def new_twin() -> Twin:
+    def new_twin() -> SpecMachine:
         twins.append(machine(model))
         return twins[-1]
 

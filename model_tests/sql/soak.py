@@ -20,7 +20,7 @@ from itertools import count
 from pathlib import Path
 
 from harness import events
-from harness.judge import Rejected
+from harness.queue_history import Rejected
 from lychgate import NotRetriable, Queue, Sql, SqlError
 from lychgate.queue.job import from_json
 from lychgate_tools.sql_server import connected
@@ -28,7 +28,7 @@ from sql.soak_journal import LEASE_S, Journal
 from sql.soak_worker import LIMITS, MAX_RETRIES, TASKS, act
 
 _PATH = os.pathsep.join(sys.path)
-RULES = events.Rules(crashes_max=LIMITS.crashes_max)
+RULES = events.Rules(max_crashes=LIMITS.max_crashes)
 DISRUPTIONS = (signal.SIGKILL, signal.SIGSTOP, signal.SIGUSR1, signal.SIGTERM)
 DISRUPTION_EVERY_S = 0.7
 PATIENCE_S = 120.0

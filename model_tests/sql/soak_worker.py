@@ -27,7 +27,7 @@ from sql.soak_journal import LEASE_S, Journal
 T = TypeVar("T")
 
 TASKS = Registry()
-LIMITS = Limits(concurrency=4, grace=0.2, crashes_max=2)
+LIMITS = Limits(concurrency=4, grace=0.2, max_crashes=2)
 MAX_RETRIES, RETRY_S = 2, 0.3
 
 

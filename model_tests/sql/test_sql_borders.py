@@ -14,9 +14,9 @@ import pytest
 from engine.queue_apps import JOB, PATIENCE_S
 from lychgate import Limits, Queue, Registry, Sql, SqlError, TaskCall
 from lychgate.clock import SystemClock
-from lychgate.queue.store import Slot
 from lychgate.records import JSON
 from lychgate.sql.pool import Lane
+from lychgate.store import Slot
 from lychgate_tools.cli import main
 from lychgate_tools.sql_server import SqlServer
 from sql.database import ask, do

@@ -1,6 +1,6 @@
 """Test the claims of callers that use the seven methods without a queue (Q4, Q5, Q6, Q7, U7).
 
-derived/test_sql_store.py checks the underlying statements against Sql.tla.
+derived/sql/test_sql_store.py checks the underlying statements against Sql.tla.
 """
 
 from __future__ import annotations
@@ -104,7 +104,7 @@ def test_a_worker_that_closes_gives_its_tasks_back_uncounted(make: MakeSql, url:
     task_id = one.add_task("task")
     one.close()
     assert ask(url, "SELECT id FROM lychgate_workers") == []
-    assert claim(make(claims_max=1)) == [task_id]
+    assert claim(make(max_claims=1)) == [task_id]
 
 
 def test_a_dead_worker_is_forgotten(make: MakeSql, url: str) -> None:
@@ -117,7 +117,7 @@ def test_a_dead_worker_is_forgotten(make: MakeSql, url: str) -> None:
 
 
 def test_a_task_that_kills_its_workers_becomes_a_dead_task(make: MakeSql, url: str) -> None:
-    worker = make(claims_max=3)
+    worker = make(max_claims=3)
     task_id = worker.add_task({"task": "shop.kill", "attempts": 3}, 1.0)
     for _ in range(3):
         assert claim(worker) == [task_id]
@@ -129,7 +129,7 @@ def test_a_task_that_kills_its_workers_becomes_a_dead_task(make: MakeSql, url: s
 
 
 def test_a_retry_starts_the_count_again(make: MakeSql) -> None:
-    worker = make(claims_max=2)
+    worker = make(max_claims=2)
     task_id = worker.add_task("task")
     for _ in range(3):
         interrupt_all(worker)
@@ -181,7 +181,7 @@ class Deadly(JsonCodec):
     def loads(self, data):
         os._exit(9)
 
-sql = Sql({sqlite_url!r}, claims_max=2, codec=Deadly())
+sql = Sql({sqlite_url!r}, max_claims=2, codec=Deadly())
 {work}
 """
     with Sql(sqlite_url) as backend:

@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 
 from lychgate import Sql
-from lychgate.queue.store import Done, Slot
 from lychgate.sql.driver import NONE
 from lychgate.sql.options import driver_of
 from lychgate.sql.schema import apply
+from lychgate.store import Done, Slot
 from lychgate_tools.sql_server import SqlServer
 from sql.conftest import MakeSql
 from sql.database import owners

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from harness.events import Began, Killed, Seen, Silent
-from harness.judge import Rejected, judge
+from harness.queue_history import Rejected, judge
 from sql.soak import RULES, Plan, soak
 
 

@@ -16,10 +16,10 @@ import pytest
 
 from lychgate import Sql, SqlError
 from lychgate.clock import SystemClock
-from lychgate.queue.store import Done, NewTask, Slot
 from lychgate.sql.options import driver_of
 from lychgate.sql.pool import Lane
 from lychgate.sql.schema import apply
+from lychgate.store import Done, NewTask, Slot
 from lychgate_tools.sql_server import SqlServer
 from sql.database import connect_as_application, do, idle_connections, owners, pass_time
 

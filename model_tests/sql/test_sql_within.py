@@ -20,9 +20,9 @@ import pytest
 
 from lychgate import ConfigError, Nil, Queue, Refused, Registry, Sql, aio
 from lychgate.clock import SystemClock
-from lychgate.queue.store import NewTask
 from lychgate.sql.options import driver_of
 from lychgate.sql.schema import apply
+from lychgate.store import NewTask
 from lychgate_tools.sql_server import SqlServer
 from sql.database import ask, do
 from sql.database import connect_as_application as connect

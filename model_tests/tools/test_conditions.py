@@ -77,7 +77,7 @@ def test_each_form_of_property_is_vacuous_in_a_model_that_is_too_small(
     """The counter stays at 1, so the only step from there stutters, which Steps ignores."""
     report = _report(capsys, [*_write(tmp_path, 1, ALL), "Counter"])
     [model] = report["models"]
-    assert (report["exit_code"], model["verdict"]) == (ExitCode.SHORT, "ok")
+    assert (report["exit_code"], model["verdict"]) == (ExitCode.FAILED, "ok")
     flagged = [problem.partition(" cannot fail here")[0] for problem in model["problems"]]
     assert flagged == sorted(INVARIANTS + PROPERTIES)
 
@@ -95,7 +95,7 @@ def test_a_model_may_say_that_it_is_too_small_for_a_property(
 ) -> None:
     comment = "It never reaches the condition of Implies."
     code = main([*_write(tmp_path, largest, f"INVARIANTS {checked}", comment), "Counter"])
-    assert code == (ExitCode.SHORT if problem else ExitCode.OK)
+    assert code == (ExitCode.FAILED if problem else ExitCode.OK)
     assert (problem or "could not fail in this run: Implies.") in capsys.readouterr().out
 
 
@@ -113,7 +113,7 @@ def test_a_clause_that_no_model_reaches_is_named_by_its_line(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     line = MODULE[: MODULE.index("n = 9 =>")].count("\n") + 1
-    assert main(_write(tmp_path, 2, "INVARIANT Partly")) == ExitCode.SHORT
+    assert main(_write(tmp_path, 2, "INVARIANT Partly")) == ExitCode.FAILED
     out = capsys.readouterr().out
     assert re.findall(r"(\S+): no small model reaches .* Partly", out) == [f"Counter:{line}"]
     assert "cannot fail" not in out

@@ -52,7 +52,7 @@ def test_show_has_every_record_of_an_id(target: str, run: Run) -> None:
     add_dead(target, "a", error="first")
     add_dead(target, "b", "a", error="second")
     code, lines = run("show", target, "a", "nobody")
-    assert code == ExitCode.SHORT
+    assert code == ExitCode.FAILED
     assert [line["error_message"] for line in lines] == ["first", "second"]
 
 
@@ -163,7 +163,7 @@ def test_filters_choose_what_is_listed_and_removed(target: str, run: Run) -> Non
     assert ids(run("list", target, "--class", "mail.*", "--limit", "1")[1]) == ["m"]
     assert ids(run("list", target, "--class", "mail.*", "--error", "Time*")[1]) == ["n"]
     assert run("remove", target, "a") == (ExitCode.OK, [{"removed": 1}])
-    assert run("remove", target, "a", "b")[0] == ExitCode.SHORT
+    assert run("remove", target, "a", "b")[0] == ExitCode.FAILED
     assert run("remove", target, "--class", "mail.*")[1] == [{"removed": 2}]
     assert dead_ids(target) == ["c"]
     assert run("remove", target, "--all")[1] == [{"removed": 1}]
@@ -187,7 +187,7 @@ def test_all_come_back_under_new_ids(target: str, capsys: pytest.CaptureFixture[
     with backend(target) as worker:
         worker.add_dead_task("raw", Undecodable("pickle", b"\0"), "no", "T", 1)
     capsys.readouterr()
-    assert main(["dead", "retry", target, "--all", "--json"]) == ExitCode.SHORT
+    assert main(["dead", "retry", target, "--all", "--json"]) == ExitCode.FAILED
     lines = {it["task_id"]: it for it in map(json.loads, capsys.readouterr().out.splitlines())}
     assert set(lines) == {"a", "b", "raw"} and lines["raw"]["new_id"] is None
     assert dead_ids(target) == ["raw"]
@@ -199,7 +199,7 @@ def test_only_what_is_named(target: str) -> None:
     add_dead(target, "a", "b", "c")
     add_dead(target, "c", error=TimeoutError())
     assert main(["dead", "retry", target, "--error", "TimeoutError"]) == ExitCode.OK
-    assert main(["dead", "retry", target, "b", "nobody"]) == ExitCode.SHORT
+    assert main(["dead", "retry", target, "b", "nobody"]) == ExitCode.FAILED
     assert dead_ids(target) == ["a"]
     assert pending(target) == {"c": "c", "b": "b"}
 
@@ -306,7 +306,7 @@ def test_a_codec_of_the_program(
 
         with opened_with_codec() as worker:
             worker.add_dead_task("a", job("book", day), "no", "book", 1)
-        assert main(["dead", "retry", target, "--all"]) == ExitCode.SHORT
+        assert main(["dead", "retry", target, "--all"]) == ExitCode.FAILED
         assert "--app" in capsys.readouterr().err
         assert main(["dead", "show", target, "a", "--app", "bookings"]) == 0
         assert "2026" in capsys.readouterr().out

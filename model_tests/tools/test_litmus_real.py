@@ -19,7 +19,7 @@ from conformance.languages import children_of, fields_of_stat
 from dev.litmus import jobs
 from dev.litmus.filesystems import FILE_SYSTEMS, FileSystem
 from dev.litmus.judge import Judge
-from lychgate_conformance import procfs
+from lychgate_conformance.linux import procfs
 from lychgate_tools.litmus.programs import LITMUS
 from lychgate_tools.ui import ExitCode
 

@@ -76,7 +76,7 @@ def test_a_suggested_command_needs_no_activated_environment(
 def test_a_failed_check_outweighs_one_that_could_not_run() -> None:
     assert main_job.worst([0, 0, 0]) == ExitCode.OK
     assert main_job.worst([0, 2, 3]) == ExitCode.FAULT
-    assert main_job.worst([2, 3, 1]) == ExitCode.SHORT
+    assert main_job.worst([2, 3, 1]) == ExitCode.FAILED
     assert main_job.worst([0, 77, 0]) == 77
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from lychgate_tools.check.spec_dir import Spec, nearby_spec, own_spec
+from lychgate_tools.tlc.spec_dir import Spec, nearby_spec, own_spec
 from lychgate_tools.ui import UserError
 
 

@@ -13,8 +13,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from conformance.browser import Browser
-from lychgate_conformance import frame
-from lychgate_tools.page import draw, sources
+from lychgate_tools.page import draw, frame, sources
 from lychgate_tools.page.disk import files_of
 from lychgate_tools.page.figure import describe, figure
 from lychgate_tools.page.file_contents import NULS, of_cells, of_file

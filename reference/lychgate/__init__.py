@@ -61,11 +61,11 @@ from lychgate.queue.errors import (
 from lychgate.queue.options import TaskCall
 from lychgate.queue.policy import Limits, RetryPolicy
 from lychgate.queue.queue import Queue
-from lychgate.queue.store import Receipt
 from lychgate.queue.task import Current, Registry, Task, current, task
 from lychgate.records import Codec, DeadTask, JsonCodec, Undecodable
 from lychgate.sql.backend import Sql
 from lychgate.sql.errors import SchemaError, SqlError
+from lychgate.store import Receipt
 from lychgate.testing import ManualClock, Memory
 
 __all__ = [

@@ -64,7 +64,7 @@ def run(args: argparse.Namespace) -> int:
         if left_out:
             print(f"Left out: {len(left_out)} mutants for which no note names a scenario.")
     if counts[MISSED]:
-        return ExitCode.SHORT
+        return ExitCode.FAILED
     return ExitCode.INCONCLUSIVE if counts[NOT_TRIED] else ExitCode.OK
 
 

@@ -48,7 +48,7 @@ def run(args: argparse.Namespace) -> int:
     failed = [row for row in report["models"] if row["failure"]]
     if args.json:
         print_json(report)
-        return ExitCode.SHORT if failed else ExitCode.OK
+        return ExitCode.FAILED if failed else ExitCode.OK
     print(table(("model", "states", "edges", "taken", "time"), map(_cells, report["models"])))
     for name, reason in report["not_walked"].items():
         print(f"{name} was not walked, because {reason}.")
@@ -58,7 +58,7 @@ def run(args: argparse.Namespace) -> int:
     if report["not_walked"]:
         omitted = "what is listed above, and the large models"
     print(f"{summary(report)[:1].upper()}{summary(report)[1:]}. Left out: {omitted}.")
-    return ExitCode.SHORT if failed else ExitCode.OK
+    return ExitCode.FAILED if failed else ExitCode.OK
 
 
 def summary(report: dict[str, Any]) -> str:

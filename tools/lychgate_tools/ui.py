@@ -33,7 +33,7 @@ class ExitCode(IntEnum):
     """Every subcommand ends with one of these codes."""
 
     OK = 0  # Every check passed.
-    SHORT = 1  # A check failed.
+    FAILED = 1  # A check failed.
     INCONCLUSIVE = 2  # The check could not be made on this machine.
     FAULT = 3  # An adapter, a tool or the environment failed.
     USAGE = 4  # The command line is wrong.

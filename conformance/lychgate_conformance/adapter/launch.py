@@ -22,12 +22,12 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import NoReturn
 
-from lychgate_conformance import gate
+from lychgate_conformance import injector
 from lychgate_conformance.adapter.python_adapter import Adapter, serve
 from lychgate_conformance.adapter.queue_check import CheckingAdapter
 from lychgate_conformance.adapter.resolve import Factory, resolve
 from lychgate_conformance.errors import SuiteError
-from lychgate_conformance.procfs import libc
+from lychgate_conformance.linux.procfs import libc
 
 Program = str | Factory | tuple[str, ...]
 """A backend is the name of a Python factory, the factory itself, or the command of an adapter."""
@@ -94,7 +94,7 @@ def _leave_the_suite(streams: tuple[int, int, int], channel: socket.socket | Non
     for standard, fd in enumerate(streams):
         os.dup2(fd, standard)
     if channel is not None:
-        gate.install(channel)
+        injector.install(channel)
     os.closerange(3, min(os.sysconf("SC_OPEN_MAX"), 1 << 16))
     sys.stdout = sys.stderr = open(2, "w", buffering=1, errors="replace", closefd=False)
     limits = {resource.RLIMIT_NOFILE: _DESCRIPTORS_MAX, resource.RLIMIT_FSIZE: _FILE_BYTES_MAX}

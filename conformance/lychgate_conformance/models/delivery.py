@@ -23,11 +23,11 @@ from random import Random
 from typing import NamedTuple
 
 from lychgate_conformance.capabilities import Capabilities
-from lychgate_conformance.judge import Call, Effect, Violation
+from lychgate_conformance.linearizability import Call, Effect, Violation
 from lychgate_conformance.models import delivery_scenarios
 from lychgate_conformance.models.delivery_scenarios import LEASE_MS
 from lychgate_conformance.models.records import Records, short
-from lychgate_conformance.script import Json, Scenario, Word, Words
+from lychgate_conformance.scenario import Json, Operation, Operations, Scenario
 
 _BEGIN_MS = 1_800_000_000_000
 _UNKNOWN = -1
@@ -63,8 +63,8 @@ class State(NamedTuple):
     now_ms: int = _BEGIN_MS
     owner: int | None = None
     """This session has the queue open."""
-    items_max: float = math.inf
-    payload_bytes_max: float = math.inf
+    max_items: float = math.inf
+    max_payload_bytes: float = math.inf
 
 
 class Delivery:
@@ -73,7 +73,7 @@ class Delivery:
     empty = State()
     reads = frozenset(("items",))
     scenarios: Mapping[str, Scenario] = delivery_scenarios.SCENARIOS
-    others: Sequence[Words] = delivery_scenarios.OTHERS
+    others: Sequence[Operations] = delivery_scenarios.OTHERS
     ending = delivery_scenarios.ENDING
     recovery = delivery_scenarios.RECOVERY
     essential = delivery_scenarios.ESSENTIAL
@@ -120,21 +120,21 @@ class Delivery:
             yield state._replace(
                 owner=call.session,
                 now_ms=options.get("now_ms", state.now_ms),
-                items_max=options.get("items_max", math.inf),
-                payload_bytes_max=options.get("payload_bytes_max", math.inf),
+                max_items=options.get("max_items", math.inf),
+                max_payload_bytes=options.get("max_payload_bytes", math.inf),
             )
 
     def _enqueue(self, state: State, call: Call) -> Iterator[State]:
         payload, is_dense = call.request["payload"]["data"], self.capabilities.dense_numbers
-        is_too_large = len(base64.b64decode(payload)) > state.payload_bytes_max
+        is_too_large = len(base64.b64decode(payload)) > state.max_payload_bytes
         waiting = sum(it.stage is not Stage.QUARANTINED for it in state.items)
         match call.result:
             case {"result": "TOO_LARGE"} if is_too_large:
                 yield state
             # The model does not know how much room an item takes in the files.
-            case {"result": "FULL"} if state.items and state.items_max < math.inf:
+            case {"result": "FULL"} if state.items and state.max_items < math.inf:
                 yield state
-            case {"result": "OK"} | None if not is_too_large and waiting < state.items_max:
+            case {"result": "OK"} | None if not is_too_large and waiting < state.max_items:
                 unseen = state.last + 1 if is_dense else _UNKNOWN
                 seq = unseen if call.result is None else call.result["seq"]
                 if seq == unseen or (seq > state.last and not is_dense):
@@ -305,7 +305,7 @@ class Delivery:
 
     # --- the words ------------------------------------------------------------------------------
 
-    def request(self, word: Word, options: Json, history: Sequence[Call]) -> Json:
+    def request(self, word: Operation, options: Json, history: Sequence[Call]) -> Json:
         """Return the request for a word. Raise ValueError if there is no such word."""
         usual: Json
         match word.verb:
@@ -358,7 +358,7 @@ def _now_ms(history: Sequence[Call]) -> int:
     return next((it.request["now_ms"] for it in settings), _BEGIN_MS)
 
 
-def _claim_of(word: Word, history: Sequence[Call]) -> Json:
+def _claim_of(word: Operation, history: Sequence[Call]) -> Json:
     """Return the number and receipt of the claim that a word names, or an unknown number."""
     results = (it.result for it in history if it.method == "claim" and it.returned)
     claims = [{"seq": 10**6, "receipt": None}, *(it for it in results if "seq" in it)]

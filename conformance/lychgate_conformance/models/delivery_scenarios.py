@@ -12,14 +12,14 @@ from functools import partial
 from random import Random
 
 from lychgate_conformance.capabilities import Capabilities
-from lychgate_conformance.script import Scenario, Word, Workload, scenario, words
+from lychgate_conformance.scenario import Operation, Scenario, Workload, scenario, words
 
 _HOUR_MS = 3_600_000
 LEASE_MS = 2 * _HOUR_MS
 
 _USED = "put:a put:b put:c claim"
 _LEFT = "4/put:a*5000 4/put:b 4/claim"
-_SMALL = "items_max=8 payload_bytes_max=60 segment_bytes=400 segments_max=2"
+_SMALL = "max_items=8 max_payload_bytes=60 segment_bytes=400 max_segments=2"
 _NEXT = "put:d recover put:e claim"
 
 SCENARIOS = {
@@ -51,7 +51,7 @@ ESSENTIAL = words("put:a claim")
 CHURN = words("put:a*50000 claim retry claim ack put:b*50000 claim ack")
 
 
-def _deliveries(size: int) -> Iterator[Word]:
+def _deliveries(size: int) -> Iterator[Operation]:
     """Yield calls that pass items of `size` bytes through the queue for ever."""
     for number in itertools.count(1):
         yield from words(f"put:i{number}*{size} claim ack")
@@ -64,7 +64,7 @@ WORKLOADS: Mapping[str, Workload] = {
         partial(_deliveries, size),
         words("put:y exit items put:z"),
         frozenset(("ack",)),
-        {"segment_bytes": 1 << 18, "segments_max": 4},  # Only a queue with `limits` gets these.
+        {"segment_bytes": 1 << 18, "max_segments": 4},  # Only a queue with `limits` gets these.
     )
     for name, before, size in [
         ("items", _IN_EVERY_STAGE, 50_000),
@@ -85,15 +85,15 @@ def plain_scenarios(
     if capabilities.limits:
         # Every item that a full queue has accepted must still have room for its end.
         ends = "claim retry claim retry claim quarantine*50 " * 12
-        roomy = "items_max=40 payload_bytes_max=60 segment_bytes=400 segments_max=2"
+        roomy = "max_items=40 max_payload_bytes=60 segment_bytes=400 max_segments=2"
         found["full"] = scenario(f"{roomy} {'put:a*40 ' * 20} {ends}")
     for number in range(_RANDOM_SCENARIOS * samples):
-        options = {"items_max": 3, "payload_bytes_max": 50} if number % 3 == 2 else {}
+        options = {"max_items": 3, "max_payload_bytes": 50} if number % 3 == 2 else {}
         found[f"random-{number + 1}"] = Scenario(tuple(_random_words(chance)), options=options)
     return found
 
 
-def _random_words(chance: Random) -> Iterator[Word]:
+def _random_words(chance: Random) -> Iterator[Operation]:
     """Yield calls on a few items, while the clock moves in steps that meet the ends of leases."""
     pick = chance.choice
     for _ in range(_RANDOM_WORDS):

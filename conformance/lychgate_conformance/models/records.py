@@ -12,7 +12,7 @@ from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass
 from functools import reduce
 
-from lychgate_conformance.judge import Effect, Violation
+from lychgate_conformance.linearizability import Effect, Violation
 
 Record = tuple[Hashable, Hashable]
 """A record is an id and its content."""

@@ -16,7 +16,7 @@ from itertools import islice
 from lychgate_conformance.powercut.listing import Cuts
 from lychgate_conformance.powercut.models import FILE_SYSTEMS
 from lychgate_conformance.powercut.replay import Cut, Replayer
-from lychgate_conformance.powercut.timeline import Missing, Timeline, sync_for
+from lychgate_conformance.powercut.timeline import MissingSync, Timeline, sync_for
 
 IsBad = Callable[[Cut], bool]
 
@@ -34,14 +34,14 @@ class Blame:
     """
 
     cut: Cut
-    sync: Missing | None
+    sync: MissingSync | None
 
 
 @dataclass(frozen=True, slots=True)
 class Fix:
     """Holds the syncs that a run lacks. `left` is a bad state that remains with all of them."""
 
-    syncs: tuple[Missing, ...]
+    syncs: tuple[MissingSync, ...]
     left: Cut | None
     is_cut_short: bool = False
     """This says whether more syncs would help, and the search has only reached its limit."""
@@ -71,19 +71,19 @@ def blame(timeline: Timeline, cut: Cut, is_bad: IsBad) -> Blame:
     if not earlier:
         return Blame(cut, None)
     _, target = max(earlier, key=lambda it: it[0])
-    return Blame(cut, Missing(before, target.scope, target.inode))
+    return Blame(cut, MissingSync(before, target.scope, target.inode))
 
 
-def _lost_by_sync(timeline: Timeline, cut: Cut) -> dict[Missing, set[int]]:
+def _lost_by_sync(timeline: Timeline, cut: Cut) -> dict[MissingSync, set[int]]:
     """Group the changes that a crash loses, wholly or in part, by the sync that covers them."""
-    found: defaultdict[Missing, set[int]] = defaultdict(set)
+    found: defaultdict[MissingSync, set[int]] = defaultdict(set)
     for number in sorted({*cut.lost, *_torn(timeline, cut)}):
         if timeline.discarded.get(number, cut.at + 1) > cut.at:
             found[sync_for(timeline.replay.changes[number], 0)].add(number)
     return found
 
 
-def _losses(timeline: Timeline, cut: Cut) -> dict[Missing, list[int]]:
+def _losses(timeline: Timeline, cut: Cut) -> dict[MissingSync, list[int]]:
     """Return the same groups, with the positions of their changes in the log."""
     changes = timeline.replay.changes
     groups = _lost_by_sync(timeline, cut)
@@ -135,7 +135,7 @@ def suggest(
 
     Other states may still be bad. `prove` searches for those.
     """
-    syncs: list[Missing] = []
+    syncs: list[MissingSync] = []
     fixed = timeline
     for cut in sorted(bad, key=lambda it: (it.at, len(it.lost))):
         while is_bad(cut := within(fixed, cut, cut.at)):

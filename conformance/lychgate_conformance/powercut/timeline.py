@@ -43,7 +43,7 @@ NEVER = sys.maxsize
 
 
 @dataclass(frozen=True, slots=True)
-class Missing:
+class MissingSync:
     """Describes a sync that a run lacks. It belongs after the first `at` micro-ops of the log."""
 
     at: int
@@ -51,11 +51,11 @@ class Missing:
     inode: int
 
 
-def sync_for(op: Change, at: int) -> Missing:
+def sync_for(op: Change, at: int) -> MissingSync:
     """Return the sync that makes a change durable on every file system."""
     if isinstance(op, DataOp):
-        return Missing(at, Scope.FILE, op.inode)
-    return Missing(at, Scope.DIR, entry_of(op)[0])
+        return MissingSync(at, Scope.FILE, op.inode)
+    return MissingSync(at, Scope.DIR, entry_of(op)[0])
 
 
 class Timeline:
@@ -92,13 +92,13 @@ class Timeline:
         part.settled_at = {it: self.settled_at[it] for it in part.numbers}
         return part
 
-    def with_syncs(self, syncs: Iterable[Missing]) -> Timeline:
+    def with_syncs(self, syncs: Iterable[MissingSync]) -> Timeline:
         """Return the timeline of the same run with more syncs. No position in the log shifts."""
         fixed = copy.copy(self)
         fixed.settled_at, fixed._all_settled_at = dict(self.settled_at), []
-        places: defaultdict[Missing, list[int]] = defaultdict(list)
+        places: defaultdict[MissingSync, list[int]] = defaultdict(list)
         for sync in sorted(syncs, key=lambda it: it.at):
-            places[Missing(0, sync.scope, sync.inode)].append(sync.at)
+            places[MissingSync(0, sync.scope, sync.inode)].append(sync.at)
         for number in self.numbers:
             op = self.replay.changes[number]
             ats = places.get(sync_for(op, 0), [])

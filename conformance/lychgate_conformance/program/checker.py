@@ -26,10 +26,10 @@ from pathlib import Path
 from typing import IO, NamedTuple, TypeVar
 
 from lychgate_conformance.errors import NotTested
+from lychgate_conformance.linux.scratch import memory_directory
+from lychgate_conformance.linux.strace import Syscall, descriptor_of
 from lychgate_conformance.powercut.state import CrashState, Symlink
-from lychgate_conformance.powercut.strace import Syscall, descriptor_of
 from lychgate_conformance.program.record import trace_checker
-from lychgate_conformance.scratch import memory_directory
 
 _T = TypeVar("_T")
 

@@ -24,25 +24,24 @@ from fnmatch import fnmatchcase
 from functools import cached_property
 from pathlib import Path, PurePosixPath
 
-from lychgate_conformance import procfs
 from lychgate_conformance.capabilities import SHARED_MEMORY
 from lychgate_conformance.errors import NotTested
-from lychgate_conformance.powercut import strace
-from lychgate_conformance.powercut.calls import RAW, RECORDED
-from lychgate_conformance.powercut.descriptors import Inherited, inherited_by
-from lychgate_conformance.powercut.mapped import MappedEvent, MapWatcher
+from lychgate_conformance.linux import procfs, strace
+from lychgate_conformance.linux.strace import Event, need_strace
+from lychgate_conformance.linux.strace_attach import Attached, family
 from lychgate_conformance.powercut.micro_ops import Ack
-from lychgate_conformance.powercut.recording import (
+from lychgate_conformance.powercut.replay import Replayer
+from lychgate_conformance.powercut.state import CrashState
+from lychgate_conformance.recorder.calls import RAW, RECORDED
+from lychgate_conformance.recorder.descriptors import Inherited, inherited_by
+from lychgate_conformance.recorder.mapped import MappedEvent, MapWatcher
+from lychgate_conformance.recorder.recording import (
     Recording,
     Unexplained,
     read_trace,
     record,
     snapshot,
 )
-from lychgate_conformance.powercut.replay import Replayer
-from lychgate_conformance.powercut.state import CrashState
-from lychgate_conformance.powercut.strace import Event, need_strace
-from lychgate_conformance.powercut.strace_attach import Attached, family
 
 BYTES_MAX = 256 * 1024 * 1024
 """The files of a directory may hold this many bytes, because all are read before the run."""

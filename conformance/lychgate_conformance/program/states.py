@@ -13,17 +13,17 @@ from collections.abc import Callable, Generator, Iterator, Sequence
 from pathlib import Path
 
 from lychgate_conformance.errors import NotTested
+from lychgate_conformance.linux.scratch import memory_directory
 from lychgate_conformance.powercut.fix import blame, file_systems, suggest
 from lychgate_conformance.powercut.listing import Identities, Listing, moments_of
 from lychgate_conformance.powercut.models import VERDICT_MODELS
-from lychgate_conformance.powercut.recording import without_memory
 from lychgate_conformance.powercut.replay import Cut
 from lychgate_conformance.powercut.timeline import Timeline
-from lychgate_conformance.program.checked import STATES, changes_that_matter
 from lychgate_conformance.program.checker import moved
 from lychgate_conformance.program.findings import Finding, Outcome, finding_lines, some
 from lychgate_conformance.program.record import ProgramRun, run_function
-from lychgate_conformance.scratch import memory_directory
+from lychgate_conformance.program.with_checker import STATES, changes_that_matter
+from lychgate_conformance.recorder.recording import without_memory
 
 _log = logging.getLogger(__name__)
 

@@ -69,10 +69,10 @@ class OriginalQueue:
 
     def __init__(self, path: str, now_ms: int | None = None, **limits: int) -> None:
         self._directory, self._now_ms = Path(path).absolute(), now_ms
-        self._items_max = limits.get("items_max", 10_000)
-        self._payload_max = limits.get("payload_bytes_max", 65_536)
+        self._items_max = limits.get("max_items", 10_000)
+        self._payload_max = limits.get("max_payload_bytes", 65_536)
         self._segment_bytes = limits.get("segment_bytes", 1 << 20)
-        self._segments_max = limits.get("segments_max", 64)
+        self._segments_max = limits.get("max_segments", 64)
         self._reason_max = min(4096, self._payload_max)
         self._directory.mkdir(exist_ok=True)  # Bug: nobody fsyncs its parent.
         self._lock = open(self._directory / "queue.lock", "ab")

@@ -35,10 +35,10 @@ SPAN_MS_MAX = 100 * 366 * 24 * 3600 * 1000
 class Capacity:
     """Says how much a queue may hold (L6). Sizes are in bytes."""
 
-    items_max: int = 10_000
-    payload_bytes_max: int = 64 * 1024
+    max_items: int = 10_000
+    max_payload_bytes: int = 64 * 1024
     segment_bytes: int = 8 * 1024 * 1024
-    segments_max: int = 16
+    max_segments: int = 16
 
     def check(self) -> None:
         """Raise ConfigError for an invalid value.
@@ -46,29 +46,29 @@ class Capacity:
         Limits that are too small for any item are valid, and `enqueue` then returns TOO_LARGE.
         """
         for name, top in (
-            ("items_max", 2**31),
-            ("payload_bytes_max", 2**30),
+            ("max_items", 2**31),
+            ("max_payload_bytes", 2**30),
             ("segment_bytes", 2**31 - 1),
-            ("segments_max", 2**31),
+            ("max_segments", 2**31),
         ):
             value = getattr(self, name)
             if isinstance(value, bool) or not isinstance(value, int) or not 1 <= value <= top:
                 raise ConfigError(f"{name} must be a whole number from 1 to {top:,}")
 
     @property
-    def reason_bytes_max(self) -> int:
+    def max_reason_bytes(self) -> int:
         """Return the size of the longest reason for a quarantine (L8)."""
-        return min(REASON_BYTES_MAX, self.payload_bytes_max)
+        return min(REASON_BYTES_MAX, self.max_payload_bytes)
 
     @property
-    def control_bytes_max(self) -> int:
+    def max_control_bytes(self) -> int:
         """Return the size of the longest record that changes an item."""
-        return max(CLAIM_BYTES, OVERHEAD_BYTES + self.reason_bytes_max)
+        return max(CLAIM_BYTES, OVERHEAD_BYTES + self.max_reason_bytes)
 
     @property
-    def disk_bytes_max(self) -> int:
+    def max_disk_bytes(self) -> int:
         """Return the most bytes that the log can take on the disk, without the manifests (L12)."""
-        return 2 * self.segments_max * self.segment_bytes
+        return 2 * self.max_segments * self.segment_bytes
 
 
 class Fill(NamedTuple):
@@ -83,15 +83,15 @@ EMPTY = Fill(0, 0)
 
 def put(limits: Capacity, fill: Fill, size: int) -> Fill:
     """Return the fill after one more record. If that does not fit, it has too many segments."""
-    if size > limits.segment_bytes or fill.segments > limits.segments_max:
-        return Fill(limits.segments_max + 1, 0)
+    if size > limits.segment_bytes or fill.segments > limits.max_segments:
+        return Fill(limits.max_segments + 1, 0)
     if fill.segments and fill.last + size <= limits.segment_bytes:
         return Fill(fill.segments, fill.last + size)
     return Fill(fill.segments + 1, size)
 
 
 def fits(limits: Capacity, fill: Fill) -> bool:
-    return fill.segments <= limits.segments_max
+    return fill.segments <= limits.max_segments
 
 
 def pack(limits: Capacity, sizes: Iterable[int], fill: Fill = EMPTY) -> Fill:
@@ -110,13 +110,13 @@ def worst_size(limits: Capacity, payload: int, reason: int, quarantined: bool) -
     """Return the bytes that the queue reserves for an item."""
     if quarantined:
         return item_size(payload, reason)
-    needed = item_size(payload, limits.reason_bytes_max)
+    needed = item_size(payload, limits.max_reason_bytes)
     return max(needed, min(needed + CLAIM_BYTES, limits.segment_bytes))
 
 
 def admits(limits: Capacity, worst: Fill) -> bool:
     """Return True if the worst case leaves room for any one record that changes an item (L9)."""
-    return fits(limits, worst) and fits(limits, put(limits, worst, limits.control_bytes_max))
+    return fits(limits, worst) and fits(limits, put(limits, worst, limits.max_control_bytes))
 
 
 # --- leases -----------------------------------------------------------------------------------

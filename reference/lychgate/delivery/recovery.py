@@ -180,4 +180,4 @@ def repair(found: Found, limits: Capacity, trusted: bool, stats: Stats) -> None:
 def _within(log: Log, limits: Capacity) -> bool:
     """Return True if the log is within the limits, which may differ from the last ones (L12)."""
     sizes = [segment.size for segment in log.segments]
-    return len(sizes) <= limits.segments_max and max(sizes, default=0) <= limits.segment_bytes
+    return len(sizes) <= limits.max_segments and max(sizes, default=0) <= limits.segment_bytes

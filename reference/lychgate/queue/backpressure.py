@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from lychgate.clock import Clock
 from lychgate.queue.errors import QueueFull
 from lychgate.queue.policy import Limits, under_pressure
-from lychgate.queue.store import Store
+from lychgate.store import Store
 from lychgate.threads import Threads
 
 COUNT_INTERVAL_S = 1.0

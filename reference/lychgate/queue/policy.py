@@ -116,7 +116,7 @@ class Limits:
     low_water           It then waits until this many are left. The default is 80 % of high_water.
     enqueue_timeout     After this time, `enqueue` stops waiting and raises QueueFull.
     grace               This is the grace period, for which runs may go on after `stop` (U9).
-    crashes_max         A task becomes a dead task when it has crashed this many workers in a row.
+    max_crashes         A task becomes a dead task when it has crashed this many workers in a row.
                         The last run must be alone and the first never is, so 1 acts like 2 (U7).
     unloadable_timeout  A due task waits at least this long for a release that can load it (U12).
     store_timeout       A call that stores an outcome is repeated for this long. Then the worker
@@ -128,12 +128,12 @@ class Limits:
     low_water: int | None = None
     enqueue_timeout: float = 30.0
     grace: float = 25.0
-    crashes_max: int = 3
+    max_crashes: int = 3
     unloadable_timeout: float = 3600.0
     store_timeout: float = 600.0
 
     def __post_init__(self) -> None:
-        counts = {"concurrency": self.concurrency, "crashes_max": self.crashes_max}
+        counts = {"concurrency": self.concurrency, "max_crashes": self.max_crashes}
         if self.high_water is not None:
             counts["high_water"] = self.high_water
         for name, count in counts.items():

@@ -9,8 +9,8 @@ from lychgate.backend import DeadRecord, id_and_context
 from lychgate.errors import Refused
 from lychgate.queue.errors import NotRetriable, Unloadable
 from lychgate.queue.job import Job, from_json, to_json
-from lychgate.queue.store import NewTask, Store
 from lychgate.records import Codec, encode_value
+from lychgate.store import NewTask, Store
 
 _BATCH_MIN = 100
 

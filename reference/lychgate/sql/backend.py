@@ -20,7 +20,6 @@ from lychgate.clock import Clock, SystemClock
 from lychgate.disk.os_fs import OsFs
 from lychgate.errors import ClosedError, Refused, had_no_effect
 from lychgate.ids import TaskIds
-from lychgate.queue.store import NewTask
 from lychgate.records import JSON, Codec, DeadTask, check_codec, whole
 from lychgate.retention import check_period
 from lychgate.sql.driver import Connection
@@ -43,6 +42,7 @@ from lychgate.sql.schema import check, version_of
 from lychgate.sql.statements import Fence, Statements
 from lychgate.sql.store import SqlStore
 from lychgate.stats import Stats
+from lychgate.store import NewTask
 from lychgate.threads import Lock, OsThreads, Threads
 
 R = TypeVar("R")
@@ -69,7 +69,7 @@ class Sql:
     claim_interval      is the number of seconds after which an idle worker polls again.
     heartbeat_interval  is the number of seconds between the heartbeats of a worker.
     stale_threshold     is the lease: a claim lasts at least this many seconds without a heartbeat.
-    claims_max          limits the workers that may die with a task from `pending_tasks`, or
+    max_claims          limits the workers that may die with a task from `pending_tasks`, or
                         before a queue has decoded it. The task then becomes a dead task.
     pool_size           limits the connections for each purpose (`pool.Lane`).
     codec               turns values into bytes.
@@ -101,7 +101,7 @@ class Sql:
         claim_interval: float = 0.5,
         heartbeat_interval: float = 30.0,
         stale_threshold: float = 90.0,
-        claims_max: int = 5,
+        max_claims: int = 5,
         pool_size: int = 8,
         *,
         codec: Codec = JSON,
@@ -115,7 +115,7 @@ class Sql:
             claim_interval,
             heartbeat_interval,
             stale_threshold,
-            claims_max,
+            max_claims,
             pool_size,
             check_period(dead_tasks_retention_period),
         )
@@ -193,7 +193,7 @@ class Sql:
         """Claim a batch of due tasks, oldest first (Q5, Q11).
 
         A task that cannot be decoded becomes a dead task, and so does one that has reached
-        `claims_max`. The result includes the tasks that an earlier, failed call has claimed.
+        `max_claims`. The result includes the tasks that an earlier, failed call has claimed.
         """
         caller = self._caller()
 
@@ -206,7 +206,7 @@ class Sql:
             for row, record in dead:
                 self._sql.dead_letter(db, Fence(row.id, caller.id, row.token), record)
 
-        batch_size, claims_max = self._options.batch_size, self._options.claims_max
+        batch_size, max_claims = self._options.batch_size, self._options.max_claims
         caller.is_worker = True
         self.tick(self._clock.now())
         with caller.lock:
@@ -216,7 +216,7 @@ class Sql:
             # The claims are committed first, so that a crash in the decoder is counted.
             rows = self._transact("pending_tasks", claim)
             caller.may_have_unknown_claims = True
-            values = [(row, value_or_dead_row(self.codec, row, claims_max)) for row in rows]
+            values = [(row, value_or_dead_row(self.codec, row, max_claims)) for row in rows]
             dead = [(row, value) for row, value in values if isinstance(value, DeadRow)]
             sound = [(row, value) for row, value in values if not isinstance(value, DeadRow)]
             if dead:

@@ -1,6 +1,6 @@
 """This is the interface between the SQL backend and a database engine.
 
-Each statement is written once, with `:name` for values and `{name}` for the fields of `Words`,
+Each statement is written once, with `:name` for values and `{name}` for the fields of `Dialect`,
 which each engine spells in its own way. Only the module of an engine imports its client library.
 
 A driver raises what its library raises. `Driver.failure` says what such an error means, and
@@ -42,7 +42,7 @@ def is_readable(fd: int) -> bool:
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Words:
+class Dialect:
     """Holds the parts of statements that differ between engines."""
 
     now: str
@@ -79,7 +79,7 @@ class Words:
 
 
 @lru_cache(maxsize=1024)
-def _spelled(words: Words, statement: str) -> str:
+def _spelled(words: Dialect, statement: str) -> str:
     return re.sub(r"\{(\w+)\}", lambda match: getattr(words, match[1]), statement)
 
 
@@ -131,7 +131,7 @@ class Driver(Protocol):
     """Connects to one database of one engine."""
 
     name: str
-    words: Words
+    words: Dialect
     deadline: float
     """No statement waits for longer than this many seconds."""
 

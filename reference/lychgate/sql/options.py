@@ -24,12 +24,12 @@ class SqlOptions:
     claim_interval: float
     heartbeat_interval: float
     stale_threshold: float
-    claims_max: int
+    max_claims: int
     pool_size: int
     dead_tasks_retention_period: float | None
 
     def __post_init__(self) -> None:
-        for name in ("batch_size", "claims_max", "pool_size"):
+        for name in ("batch_size", "max_claims", "pool_size"):
             value = getattr(self, name)
             if isinstance(value, bool) or not isinstance(value, int) or not 1 <= value <= 10_000:
                 raise ConfigError(f"{name} must be a whole number from 1 to 10,000")

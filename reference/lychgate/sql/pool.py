@@ -105,7 +105,7 @@ class Pool:
     ) -> None:
         self.driver = driver
         self.intercept = intercept
-        self.location = ""  # The database has last given this result for `Words.location`.
+        self.location = ""  # The database has last given this result for `Dialect.location`.
         self._size = size
         self._pid = pid
         self._threads = threads

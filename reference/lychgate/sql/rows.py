@@ -12,7 +12,6 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from lychgate.errors import Refused
-from lychgate.queue.store import NewTask
 from lychgate.records import (
     ERROR_TEXT_MAX,
     JSON,
@@ -33,6 +32,7 @@ from lychgate.records import (
     whole,
 )
 from lychgate.sql.driver import Row
+from lychgate.store import NewTask
 
 ID_BYTES_MAX = 255
 """A task id has at most this many bytes of UTF-8 (Q2)."""
@@ -196,9 +196,9 @@ def dead_row(
     )
 
 
-def value_or_dead_row(codec: Codec, row: TaskRow, claims_max: int) -> object:
+def value_or_dead_row(codec: Codec, row: TaskRow, max_claims: int) -> object:
     """Return a row's value, or its `DeadRow` if `pending_tasks` must not return it (Q7, U7)."""
-    if row.interruptions >= claims_max:
+    if row.interruptions >= max_claims:
         # Decoding may be what kills the workers, so only short JSON is read for the task's name.
         value = decode_value(JSON, row.codec, row.data[:_HARMLESS_JSON_BYTES])
         kind = "lychgate.WorkerDied"

@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
-from lychgate.sql.driver import Connection, Row, Values, Words
+from lychgate.sql.driver import Connection, Dialect, Row, Values
 from lychgate.sql.rows import Clocks, DeadRow, NewRow, Payload, TaskRow, as_text, task_row
 
 MANY = 200
@@ -81,7 +81,7 @@ SELECT claimed.* FROM ended LEFT JOIN claimed ON true"""
 class Statements:
     """Sends the statements in the dialect of one engine."""
 
-    def __init__(self, words: Words) -> None:
+    def __init__(self, words: Dialect) -> None:
         self._words = words
         self._say = words.spelled
 

@@ -11,17 +11,6 @@ from typing import Any
 from lychgate.backend import Depth
 from lychgate.clock import Clock
 from lychgate.errors import Refused
-from lychgate.queue.store import (
-    Claim,
-    DeadLetter,
-    Done,
-    GiveBack,
-    NewTask,
-    Outcome,
-    Receipt,
-    Retry,
-    Slot,
-)
 from lychgate.records import Codec, Undecodable, decode_value
 from lychgate.retention import Sweeps
 from lychgate.sql.driver import NONE, Connection, Values
@@ -40,6 +29,17 @@ from lychgate.sql.rows import (
 )
 from lychgate.sql.statements import EXPIRED_MAX, Fence, Statements
 from lychgate.stats import Stats
+from lychgate.store import (
+    Claim,
+    DeadLetter,
+    Done,
+    GiveBack,
+    NewTask,
+    Outcome,
+    Receipt,
+    Retry,
+    Slot,
+)
 
 
 class SqlStore:
@@ -185,7 +185,7 @@ class SqlStore:
             return None
         [row] = rows
         # A crash in a run causes one interruption, which the next worker resets after decoding.
-        if row.interruptions >= max(2, self._options.claims_max):
+        if row.interruptions >= max(2, self._options.max_claims):
             raw = Undecodable(row.codec, row.data)
             return Claim(slot, id_of_row(row.id), row.token, raw, True, may_kill_decoder=True)
         value = decode_value(self._codec, row.codec, row.data)

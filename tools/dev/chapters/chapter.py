@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from lychgate_conformance.mutants import Mutant, catalogue
-from lychgate_tools.check.spec_dir import own_spec
+from lychgate_tools.tlc.spec_dir import own_spec
 from lychgate_tools.ui import ExitCode, UserError, named
 
 ROOT = Path(__file__).parents[3]
@@ -60,7 +60,7 @@ class Switch:
         except LookupError as error:
             raise UserError(
                 f"{error}. Correct it in conformance/lychgate_conformance/mutants/core.txt.",
-                ExitCode.SHORT,
+                ExitCode.FAILED,
             ) from error
 
 

@@ -16,11 +16,11 @@ from typing import Any
 
 from dev import harness
 from dev.chapters.chapter import Chapter, Switch, chapters, switches
-from lychgate_tools.check.spec_dir import own_spec
-from lychgate_tools.check.spec_text import without_comments
 from lychgate_tools.page.from_dead_letter import Behaviour
 from lychgate_tools.tlc import cfg, toolchain
 from lychgate_tools.tlc.runner import Runner, TlcTask
+from lychgate_tools.tlc.spec_dir import own_spec
+from lychgate_tools.tlc.spec_text import without_comments
 from lychgate_tools.tlc.values import parse, render
 from lychgate_tools.ui import ExitCode, UserError
 
@@ -133,7 +133,7 @@ def run_tlc(task: TlcTask) -> Entry:
         raise UserError(
             f"TLC could not follow {task.root} to its end: {verdict.said} {verdict.detail}. "
             "Correct the chapter's steps in tools/dev/chapters/text.",
-            ExitCode.SHORT,
+            ExitCode.FAILED,
         )
     states: list[dict[str, str]] = []
     before: dict[str, Any] = {}

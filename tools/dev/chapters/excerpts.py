@@ -39,7 +39,7 @@ def _does_not_fit(entry: str, reason: str) -> UserError:
     return UserError(
         f"the excerpt {entry!r} no longer fits, because {reason}. "
         "Correct it in tools/dev/chapters/text.",
-        ExitCode.SHORT,
+        ExitCode.FAILED,
     )
 
 

@@ -11,8 +11,7 @@ from pathlib import Path
 
 from dev.chapters import traces
 from dev.chapters.chapter import Chapter, Switch, switches
-from lychgate_conformance import frame
-from lychgate_tools.page import draw
+from lychgate_tools.page import draw, frame
 from lychgate_tools.page.figure import figure
 
 STYLE = Path(__file__).with_name("switch.css").read_text(encoding="utf-8")

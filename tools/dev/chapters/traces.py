@@ -9,10 +9,10 @@ from itertools import accumulate, pairwise
 
 from dev.chapters import evidence, excerpts, file_systems
 from dev.chapters.chapter import Chapter, Switch, chapters
-from lychgate_tools.check.spec_text import without_comments
 from lychgate_tools.page import from_dead_letter
 from lychgate_tools.page.from_dead_letter import MODULE_PATH, Behaviour
 from lychgate_tools.page.trace import Excerpt, Step, Trace
+from lychgate_tools.tlc.spec_text import without_comments
 
 MACHINE = (
     "The machine takes random steps of the specification in the broken code. It shrinks the "

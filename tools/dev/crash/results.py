@@ -78,7 +78,7 @@ def run(args: argparse.Namespace) -> int:
         print_json(results)
     statuses = {it["status"] for it in results}
     if "DIFFERS" in statuses:
-        return ExitCode.SHORT
+        return ExitCode.FAILED
     return ExitCode.INCONCLUSIVE if "NOT MEASURED" in statuses else ExitCode.OK
 
 

@@ -82,7 +82,7 @@ def run(args: argparse.Namespace) -> int:
     runs.sort(key=lambda one: list(lacking).index(one.system.name))
     code = ExitCode.INCONCLUSIVE if any(lacking.values()) else ExitCode.OK
     if any(one.outside for one in runs):
-        code = ExitCode.SHORT
+        code = ExitCode.FAILED
     complete = not any(lacking.values())
     # We write before we print, in case nobody reads the output to the end.
     if args.write and complete:

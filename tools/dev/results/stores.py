@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from examples.third_party import Listed, Peer, all_stores, spec
 from examples.third_party.mapping_adapter import DURABLE
 from lychgate_conformance import Finding, Options, Target, run
-from lychgate_conformance.adapter.served import ServerCommand
+from lychgate_conformance.adapter.server import ServerCommand
 from lychgate_conformance.capabilities import as_word
 
 SCENARIO = "| open task:a task:b dead:a done:a |"

@@ -43,7 +43,7 @@ def run(args: argparse.Namespace) -> int:
             print(problem)
         print(f"The site has {pages} pages, and {counted(len(problems), 'problem')}.")
         print(f"Open {target / 'index.html'} in a browser.")
-    return ExitCode.SHORT if problems else ExitCode.OK
+    return ExitCode.FAILED if problems else ExitCode.OK
 
 
 def _prepare(target: Path) -> None:

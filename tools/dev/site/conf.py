@@ -9,7 +9,7 @@ from pygments import token
 from pygments.lexer import RegexLexer
 from pygments.lexers.special import TextLexer
 
-from lychgate_conformance import frame
+from lychgate_tools.page import frame
 
 project = html_title = "lychgate"
 extensions = ["myst_parser", "sphinx.ext.autodoc", "sphinx.ext.napoleon", "sphinx.ext.viewcode"]

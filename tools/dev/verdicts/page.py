@@ -12,9 +12,8 @@ from urllib.parse import quote
 from dev.verdicts.judge import CHECKS, Report, Reports, Row, Status, Verdict, rows
 from dev.verdicts.protocols import MODEL, TWO_TASKS, Protocol
 from dev.walk import command_of
-from lychgate_conformance import frame
-from lychgate_tools.check.spec_dir import given_spec
-from lychgate_tools.page import draw, from_dead_letter
+from lychgate_tools.page import draw, frame, from_dead_letter
+from lychgate_tools.tlc.spec_dir import given_spec
 from lychgate_tools.tlc.values import parse
 from lychgate_tools.ui import counted
 

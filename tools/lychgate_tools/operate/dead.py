@@ -105,7 +105,7 @@ def run(args: argparse.Namespace) -> int:
         raise UserError(str(error), ExitCode.FAULT) from error
     for task_id in sorted(set(args.ids) - ids):
         _say(f"No dead task has the id {plain(task_id)}; `lychgate dead list` shows the ids.")
-        code = ExitCode.SHORT
+        code = ExitCode.FAILED
     return code
 
 
@@ -188,7 +188,7 @@ def _retry(store: Disk | Sql, chosen: list[DeadTask], args: argparse.Namespace) 
             codec = plain(dead.context.codec)
             _say(f"{plain(task_id)} needs the codec {codec}; name it with --app MODULE:CODEC.")
     _say(f"requeued: {len(new_ids)} of {len(by_id)}")
-    return ExitCode.OK if len(new_ids) == len(by_id) else ExitCode.SHORT
+    return ExitCode.OK if len(new_ids) == len(by_id) else ExitCode.FAILED
 
 
 def _remove(store: Disk | Sql, chosen: list[DeadTask], args: argparse.Namespace) -> ExitCode:

@@ -58,7 +58,7 @@ def run(args: argparse.Namespace) -> int:
         age = "" if found.oldest_s is None else f", the oldest for {found.oldest_s:,.1f} s"
         print(f"waiting: {found.waiting:,}\ndue: {found.due:,}{age}")
     is_incomplete = bool(stats.snapshot())  # A read changes a counter only when it skips a file.
-    return ExitCode.SHORT if is_late or is_incomplete else ExitCode.OK
+    return ExitCode.FAILED if is_late or is_incomplete else ExitCode.OK
 
 
 def _depth_on_disk(path: str, prefix: str, stats: Stats) -> Depth:

@@ -83,7 +83,7 @@ def run(args: argparse.Namespace) -> int:
         shown = ((row.offset, row.size, row.what, row.detail) for row in rows)
         print(table(("offset", "bytes", "what", "detail"), shown))
         print(f"records that could not be parsed: {len(bad)} of {len(rows)}")
-    return ExitCode.SHORT if bad else ExitCode.OK
+    return ExitCode.FAILED if bad else ExitCode.OK
 
 
 def explain(path: Path, name: str) -> tuple[str, list[Row]]:

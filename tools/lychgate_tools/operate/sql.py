@@ -57,7 +57,7 @@ def run(args: argparse.Namespace) -> int:
     except ConfigError as error:
         raise UserError(str(error), ExitCode.USAGE) from error
     except SchemaError as error:
-        raise UserError(str(error), ExitCode.SHORT) from error
+        raise UserError(str(error), ExitCode.FAILED) from error
     except SqlError as error:
         raise UserError(str(error), ExitCode.FAULT) from error
 
@@ -100,4 +100,4 @@ def _status(args: argparse.Namespace, driver: Driver) -> int:
     else:
         what = f"have the old version {found}" if found else "do not exist"
         print(f"{driver.shown}: the tables {what}; run {apply_command(driver)}")
-    return ExitCode.OK if found == VERSION else ExitCode.SHORT
+    return ExitCode.OK if found == VERSION else ExitCode.FAILED

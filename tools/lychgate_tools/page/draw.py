@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
 
-from lychgate_conformance import frame
+from lychgate_tools.page import frame
 from lychgate_tools.page.figure import STYLE as FIGURE_STYLE
 from lychgate_tools.page.figure import boxed, disk_label, figure
 from lychgate_tools.page.trace import Difference, Excerpt, File, Step, Trace

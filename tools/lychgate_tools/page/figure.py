@@ -13,7 +13,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from lychgate_conformance import frame
+from lychgate_tools.page import frame
 from lychgate_tools.page.trace import Content, File, Piece, Survivor
 
 STYLE = Path(__file__).with_name("figure.css").read_text(encoding="utf-8")

@@ -12,9 +12,9 @@ from dataclasses import replace
 from itertools import combinations, pairwise
 from typing import Any, NamedTuple
 
-from lychgate_tools.check.spec_text import Source
 from lychgate_tools.page import sources
 from lychgate_tools.page.trace import Content, Difference, File, Piece, Step, Survivor, Trace
+from lychgate_tools.tlc.spec_text import Source
 
 State = Mapping[str, Any]
 Caller = tuple[str, int]

@@ -14,10 +14,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from lychgate_tools.check.spec_text import Source
 from lychgate_tools.tlc.java import run
 from lychgate_tools.tlc.output import complaint
 from lychgate_tools.tlc.runner import place
+from lychgate_tools.tlc.spec_text import Source
 from lychgate_tools.tlc.toolchain import Toolchain, environment
 from lychgate_tools.ui import ExitCode, UserError
 
@@ -91,7 +91,7 @@ def parse(tools: Toolchain, modules: Mapping[str, str], root: str) -> Parsed:
         start = exported.find(b"<?xml")
         if start < 0:  # The exporter does not say what is wrong, but SANY itself does.
             said = _java(tools, private, "tla2sany.SANY", f"{root}.tla").decode("utf-8", "replace")
-            raise UserError(f"{root} does not parse: {complaint(said)}", ExitCode.SHORT)
+            raise UserError(f"{root} does not parse: {complaint(said)}", ExitCode.FAILED)
     finally:
         shutil.rmtree(private, ignore_errors=True)
     return read(exported[start:], Source(modules).extended(root))

@@ -11,8 +11,7 @@ from dataclasses import replace
 from html import escape
 from pathlib import Path
 
-from lychgate_conformance import frame
-from lychgate_tools.page import draw
+from lychgate_tools.page import draw, frame
 from lychgate_tools.page.lessons.lesson import Answer, Lesson
 from lychgate_tools.page.lessons.simulate import possible, trace_of
 from lychgate_tools.ui import wrapped

@@ -1,0 +1,240 @@
+"""Start the server of `lychgate conform --server` on a directory, and stop it again.
+
+Its command may contain {dir} for the data directory, {socket} for a Unix socket, and {port} for a
+port on 127.0.0.1. The backend finds the last two in LYCHGATE_SOCKET and LYCHGATE_PORT.
+
+One server runs during the whole run, for the scenarios that interrupt the client. A scenario that
+crashes the server has an address of its own, and starts the server there for each crash state.
+"""
+
+from __future__ import annotations
+
+import os
+import pwd
+import shlex
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from lychgate_conformance.errors import AdapterError, UsageError
+from lychgate_conformance.linux.scratch import memory_directory
+
+_WARDEN = Path(__file__).with_name("supervisor.py")
+START_LIMIT_S = 60.0
+_STOP_LIMIT_S = 20.0
+_LOOK_S = 0.01
+_PATIENCE_S = 10.0
+"""A server that has started before gets this long, and ten times what its slowest start took."""
+
+
+@dataclass(frozen=True, slots=True)
+class ServerCommand:
+    """This says how to start a server."""
+
+    words: tuple[str, ...]
+    setup: tuple[str, ...] = ()
+    """This command prepares an empty {dir} once, as `initdb` does."""
+    user: str = ""
+    """This user runs both commands, because some servers refuse to run as root."""
+    start_limit_s: float = START_LIMIT_S
+    prepared: Path | None = None
+    """`setup` has left this directory. The function `prepared` sets the field."""
+
+    @property
+    def options(self) -> tuple[str, ...]:
+        """Return the options of `lychgate conform` that start this server."""
+        values = shlex.join(self.words), shlex.join(self.setup), self.user
+        pairs = zip(("--server", "--server-setup", "--server-user"), values, strict=True)
+        return tuple(word for pair in pairs if pair[1] for word in pair)
+
+    def __post_init__(self) -> None:
+        text = " ".join(self.words)
+        if "{dir}" not in text or not ("{socket}" in text or "{port}" in text):
+            raise UsageError("the command of --server needs {dir}, and {socket} or {port}")
+        if self.user and self.user not in {it.pw_name for it in pwd.getpwall()}:
+            raise UsageError(f"--server-user: there is no user {self.user!r}")
+        if self.user and os.geteuid() != 0:
+            raise UsageError("only root can use --server-user")
+
+
+def server_command(
+    server: str | None, setup: str | None, user: str | None, start_limit_s: float = START_LIMIT_S
+) -> ServerCommand | None:
+    """Return what the three options for a server say, or None without them. Raises UsageError."""
+    if server is None:
+        if setup or user:
+            raise UsageError("--server-setup and --server-user need --server")
+        return None
+    try:
+        words, setup_words = shlex.split(server), shlex.split(setup or "")
+    except ValueError as error:
+        raise UsageError(f"the command of the server cannot be read: {error}") from error
+    return ServerCommand(tuple(words), tuple(setup_words), user or "", start_limit_s)
+
+
+class ServerPlace:
+    """This is a private address and directory, where one server runs at a time."""
+
+    def __init__(self, command: ServerCommand) -> None:
+        self.command = command
+        self.base = memory_directory("lychgate-server-")
+        self.directory = self.base / "data"
+        with socket.create_server(("127.0.0.1", 0)) as probe:
+            self._port = int(probe.getsockname()[1])
+        self._socket = str(self.base / "socket")
+        self.environment = {"LYCHGATE_SOCKET": self._socket, "LYCHGATE_PORT": str(self._port)}
+        self._ready_limit_s, self._slowest_s = command.start_limit_s, 0.0
+        self._warden: subprocess.Popen[str] | None = None
+
+    @property
+    def prepared(self) -> Path:
+        """Return the directory that the set-up command has left."""
+        assert self.command.prepared is not None, "the set-up comes first"
+        return self.command.prepared
+
+    def filled(self, words: Sequence[str]) -> list[str]:
+        values = {"{dir}": str(self.directory), "{socket}": self._socket, "{port}": str(self._port)}
+        for name, value in values.items():
+            words = [it.replace(name, value) for it in words]
+        return list(words)
+
+    def hand_over(self) -> None:
+        """Give all files to the user of the server."""
+        if self.command.user:
+            account = pwd.getpwnam(self.command.user)
+            for path in (self.base, *self.base.rglob("*")):
+                os.lchown(path, account.pw_uid, account.pw_gid)
+
+    def start(self, tracer: Sequence[str] = ()) -> None:
+        """Start the server on `directory`. `tracer` has arguments in front of its command."""
+        assert self._warden is None, "a server runs here already"
+        Path(self._socket).unlink(missing_ok=True)
+        self.hand_over()
+        limit_s = min(_STOP_LIMIT_S, self.command.start_limit_s)
+        warden = (sys.executable, "-S", "-E", str(_WARDEN), self.command.user, str(limit_s))
+        with open(self.base / "log", "wb") as log:
+            self._warden = subprocess.Popen(
+                [*tracer, *warden, *self.filled(self.command.words)],
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=log,
+                text=True,
+                cwd=self.base,
+                start_new_session=True,  # A Ctrl-C at the terminal is ours to pass on.
+            )
+
+    def wait_until(self, readiness_error: Callable[[], str]) -> str:
+        """Wait until the server listens and the backend can use it. Return why not, or "".
+
+        A server may listen long before its recovery is done, so `readiness_error` is asked again
+        and again until it returns an empty text.
+        """
+        assert self._warden is not None, "no server was started"
+        begun = time.monotonic()
+        while problem := readiness_error() if self._listens() else "it does not listen":
+            if self._warden.poll() is not None:
+                return f"{self.stop()}{self._last_words()}"
+            if time.monotonic() > begun + self._ready_limit_s:
+                late = f"it was not ready within {self._ready_limit_s:.0f} s"
+                return f"{late} ({problem}){self._last_words()}"
+            time.sleep(_LOOK_S)
+        self._slowest_s = max(self._slowest_s, time.monotonic() - begun)
+        self._ready_limit_s = min(self.command.start_limit_s, _PATIENCE_S + 10 * self._slowest_s)
+        return ""
+
+    def _listens(self) -> bool:
+        is_unix = any("{socket}" in it for it in self.command.words)
+        with socket.socket(socket.AF_UNIX if is_unix else socket.AF_INET) as client:
+            client.settimeout(1.0)
+            return client.connect_ex(self._socket if is_unix else ("127.0.0.1", self._port)) == 0
+
+    def _last_words(self) -> str:
+        lines = (self.base / "log").read_text(errors="replace").strip().splitlines()
+        return f"; its last line of output: {ascii(lines[-1][:300])}" if lines else ""
+
+    def stop(self) -> str:
+        """Stop the server and all that it has started. Return what went wrong, or ""."""
+        warden, self._warden = self._warden, None
+        return "" if warden is None else warden.communicate()[0].strip()
+
+    def end(self) -> None:
+        """Stop the server and remove its directory."""
+        self.stop()
+        shutil.rmtree(self.base, ignore_errors=True)
+
+
+@contextmanager
+def prepared(command: ServerCommand) -> Iterator[ServerCommand]:
+    """Run the set-up command once, and give the command with its `prepared` directory."""
+    if sys.platform != "linux":
+        raise UsageError("--server needs Linux")
+    place = ServerPlace(command)
+    try:
+        place.directory.mkdir(0o700)
+        place.hand_over()
+        if command.setup:
+            _set_up(place)
+        yield replace(command, prepared=place.directory)
+    finally:
+        place.end()
+
+
+def _set_up(place: ServerPlace) -> None:
+    """Run the set-up command, and then end all processes that it has left in its group."""
+    command = place.command
+    with tempfile.TemporaryFile() as output:
+        try:
+            process = subprocess.Popen(
+                place.filled(command.setup),
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=output,
+                cwd=place.base,
+                user=command.user or None,
+                start_new_session=True,
+            )
+            try:
+                code = process.wait(command.start_limit_s)
+            finally:
+                with suppress(ProcessLookupError):
+                    os.killpg(process.pid, signal.SIGKILL)
+                process.wait()
+        except (OSError, subprocess.TimeoutExpired) as error:
+            raise AdapterError(f"the set-up of the server failed: {error}") from error
+        if code:
+            output.seek(0)
+            said = output.read().decode(errors="replace").strip()[-300:]
+            raise AdapterError(f"the set-up of the server ended with code {code}: {said!a}")
+
+
+@contextmanager
+def serving(command: ServerCommand, readiness_error: Callable[[], str]) -> Iterator[None]:
+    """Run a prepared server for this process and its children.
+
+    Raises AdapterError if the server does not start, ends by itself, does not stop, or leaves
+    processes behind.
+    """
+    place = ServerPlace(command)
+    before = {name: os.environ[name] for name in place.environment if name in os.environ}
+    os.environ.update(place.environment)
+    try:
+        shutil.copytree(place.prepared, place.directory, symlinks=True)
+        place.start()
+        if problem := place.wait_until(readiness_error):
+            raise AdapterError(f"the server did not start: {problem}")
+        yield
+        if problem := place.stop():
+            raise AdapterError(f"the server did not stop as it should: {problem}")
+    finally:
+        place.end()
+        for name in place.environment:
+            del os.environ[name]
+        os.environ.update(before)

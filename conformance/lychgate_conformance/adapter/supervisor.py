@@ -1,0 +1,88 @@
+"""`python supervisor.py USER SECONDS COMMAND...` runs a server, and leaves no process of it behind.
+
+The warden adopts every orphan of the server, so not even a daemon escapes. When its standard
+input ends, which also happens if the suite is killed, it sends SIGTERM and waits for SECONDS. Then
+it kills whatever still runs, and prints one line that says what was wrong, if anything was.
+
+It imports only the standard library, because it is started once for each crash state.
+"""
+
+import ctypes
+import os
+import pwd
+import select
+import signal
+import sys
+import time
+
+_PR_SET_CHILD_SUBREAPER = 36
+_LOOK_S = 0.005
+_CHILDREN_S = 1.0
+"""The children of a server get this long to notice that it has ended."""
+
+
+def _start(user: str, command: list[str]) -> int:
+    pid = os.fork()
+    if pid:
+        return pid
+    try:
+        os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
+        os.dup2(2, 1)
+        os.get_exec_path()  # It imports a module, which the other user may be unable to read.
+        if user:
+            account = pwd.getpwnam(user)
+            os.setgroups([])
+            os.setgid(account.pw_gid)
+            os.setuid(account.pw_uid)
+        for number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores these signals.
+            signal.signal(number, signal.SIG_DFL)
+        os.execvp(command[0], command)
+    except OSError as error:
+        print(f"{command[0]} cannot be started: {error.strerror}", file=sys.stderr, flush=True)
+    os._exit(127)
+
+
+def _exit_code(pid: int) -> int | None:
+    ended, status = os.waitpid(pid, os.WNOHANG)
+    return os.waitstatus_to_exitcode(status) if ended else None
+
+
+def _children() -> list[int]:
+    """Return the children that still run, and reap the others."""
+    with open(f"/proc/self/task/{os.getpid()}/children", encoding="ascii") as listed:
+        return [pid for pid in map(int, listed.read().split()) if _exit_code(pid) is None]
+
+
+def _stop(server: int, limit_s: float) -> str:
+    """Wait until the suite is done with the server, and stop it. Return what went wrong."""
+    while not select.select([0], [], [], 4 * _LOOK_S)[0]:
+        if (code := _exit_code(server)) is not None:
+            return f"it ended by itself with exit code {code}"
+    os.kill(server, signal.SIGTERM)
+    deadline = time.monotonic() + limit_s
+    while _exit_code(server) is None:
+        if time.monotonic() > deadline:
+            os.kill(server, signal.SIGKILL)
+            os.waitpid(server, 0)
+            return f"it did not end within {limit_s:g} s after SIGTERM"
+        time.sleep(_LOOK_S)
+    return ""
+
+
+def main(user: str, limit_s: str, *command: str) -> None:
+    ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+    problems = [_stop(_start(user, list(command)), float(limit_s))]
+    deadline = time.monotonic() + _CHILDREN_S
+    while _children() and time.monotonic() < deadline:
+        time.sleep(_LOOK_S)
+    if _children():
+        problems.append("it left processes behind, which were killed; run it in the foreground")
+    while left := _children():
+        for pid in left:
+            os.kill(pid, signal.SIGKILL)
+        time.sleep(_LOOK_S)
+    print(", and ".join(filter(None, problems)))
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

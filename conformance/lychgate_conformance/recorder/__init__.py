@@ -1,0 +1,1 @@
+"""Turns the system calls that strace has recorded into changes of a simulated disk."""

@@ -1,0 +1,145 @@
+"""Tracks the descriptors and the working directory of each recorded process.
+
+Only descriptors that were opened by a path are tracked, because any other is a pipe or a socket.
+Threads share a table of descriptors, a fork copies it, and an exec drops those that are
+close-on-exec. A descriptor leads to an open file description, which holds the position and the
+append mode. All duplicated and inherited descriptors therefore share these two.
+
+The first call of a child may appear in the trace before its parent's fork has returned. So the
+parent of each thread is read from the whole trace first.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import NamedTuple
+
+from lychgate_conformance.linux.strace import Event, Syscall
+from lychgate_conformance.recorder.outside import KnownFile
+
+MAKERS = frozenset(("clone", "clone3", "fork", "vfork"))
+
+
+@dataclass(slots=True)
+class Opened:
+    """Represents an open file description."""
+
+    file: KnownFile
+    appends: bool
+    synchronous: bool
+    path: str = ""
+    position: int = 0
+
+
+@dataclass(slots=True)
+class WorkingDirectory:
+    """Holds a working directory and a umask, which threads share together."""
+
+    directory: str
+    umask: int
+
+
+@dataclass(slots=True)
+class Thread:
+    """Holds what a thread may share with other threads."""
+
+    table: dict[int, tuple[Opened, bool]]
+    """These are the descriptors of its process, each with its close-on-exec flag."""
+    place: WorkingDirectory
+
+
+class OpenDescriptor(NamedTuple):
+    number: int
+    path: str
+    flags: int
+    position: int
+
+
+@dataclass(frozen=True, slots=True)
+class Inherited:
+    """Holds what a process had before the recording began."""
+
+    threads: tuple[int, ...]
+    place: WorkingDirectory
+    descriptors: tuple[OpenDescriptor, ...]
+
+
+def inherited_by(pid: int) -> Inherited:
+    """Read the threads, directory and descriptors of a process. Raise OSError if it has ended."""
+    found = []
+    for number in os.listdir(f"/proc/{pid}/fd"):
+        with suppress(FileNotFoundError):  # The descriptor of this very listing is gone.
+            path = os.readlink(f"/proc/{pid}/fd/{number}")
+            info = _fields(f"/proc/{pid}/fdinfo/{number}")
+            if os.path.isfile(path) or os.path.isdir(path):
+                flags, position = int(info["flags"], 8), int(info["pos"])
+                found.append(OpenDescriptor(int(number), path, flags, position))
+    threads = tuple(map(int, os.listdir(f"/proc/{pid}/task")))
+    place = WorkingDirectory(os.readlink(f"/proc/{pid}/cwd"), _umask(pid))
+    return Inherited(threads, place, tuple(found))
+
+
+def _umask(pid: int) -> int:
+    return int(_fields(f"/proc/{pid}/status").get("Umask", "22"), 8)
+
+
+def _fields(path: str) -> dict[str, str]:
+    lines = Path(path).read_text("utf-8", "replace").splitlines()
+    return {name: value for name, _, value in (line.partition(":") for line in lines)}
+
+
+class Processes:
+    """Holds every thread of a trace."""
+
+    def __init__(self, events: Iterable[Event], directory: str) -> None:
+        self._place = WorkingDirectory(directory, _umask(os.getpid()))
+        self._threads: dict[int, Thread] = {}
+        self._makers: dict[int, Syscall] = {}
+        for event in events:
+            if isinstance(event, Syscall) and event.name in MAKERS and event.worked:
+                if event.result:
+                    self._makers[event.result] = event
+
+    def thread(self, pid: int) -> Thread:
+        """Return the thread with this id. Create it when it is first asked for."""
+        found = self._threads.get(pid)
+        if found is None:
+            maker = self._makers.get(pid)
+            if maker is None or maker.pid == pid:
+                found = Thread({}, replace(self._place))
+            else:
+                found = _child(self.thread(maker.pid), " ".join(maker.args))
+            self._threads[pid] = found
+        return found
+
+    def began_with(self, process: Inherited) -> Thread:
+        """Return the one `Thread` that stands for all threads of a process that already ran."""
+        thread = Thread({}, replace(process.place))
+        self._threads |= dict.fromkeys(process.threads, thread)
+        return thread
+
+    def made(self, call: Syscall) -> None:
+        """Create the child of a fork or clone now, so that it gets the present descriptors."""
+        if call.result:
+            self.thread(call.result)
+
+    def executed(self, pid: int) -> None:
+        """Apply an exec, which closes the descriptors that are close-on-exec."""
+        thread = self.thread(pid)
+        kept = {fd: it for fd, it in thread.table.items() if not it[1]}
+        self._threads[pid] = Thread(kept, replace(thread.place))
+
+    def gone(self, pid: int) -> None:
+        self._threads.pop(pid, None)
+
+
+def _child(parent: Thread, flags: str) -> Thread:
+    shares_files, shares_place = "CLONE_FILES" in flags, "CLONE_FS" in flags
+    return Thread(
+        parent.table if shares_files else dict(parent.table),
+        parent.place if shares_place else replace(parent.place),
+    )

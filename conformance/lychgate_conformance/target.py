@@ -1,0 +1,145 @@
+"""A `BackendUnderTest` is the backend under test, with its model and its idle workers.
+
+Starting a process is the largest cost of a run, so a worker that has closed its store serves the
+next run.
+"""
+
+from __future__ import annotations
+
+import os
+import shlex
+from collections import defaultdict, deque
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from importlib import import_module
+from pathlib import Path
+from unittest import mock
+
+from lychgate_conformance.adapter.launch import Program
+from lychgate_conformance.adapter.queue_check import QueueCheck
+from lychgate_conformance.adapter.resolve import place_of, resolve
+from lychgate_conformance.adapter.server import ServerCommand, ServerPlace
+from lychgate_conformance.adapter.worker import CALL_LIMIT_S, Worker
+from lychgate_conformance.capabilities import capabilities_of
+from lychgate_conformance.errors import AdapterError, UsageError
+from lychgate_conformance.models import model_for
+
+_PRELOADED = ("pickle", "secrets", "sqlite3", "uuid", "lychgate")
+"""These modules are safe to fork, and slow to import in every worker."""
+_OPENS_MAX = 200
+"""A worker retires after this many stores, so that a slow leak is not blamed on a random run."""
+_UNREAPED_MAX = 8
+
+
+@dataclass(frozen=True)
+class Target:
+    """A target is the backend that the user has named."""
+
+    program: Program
+    """This is a built-in name, `module:factory`, a factory, or the command of an adapter."""
+    capabilities: Mapping[str, object] = field(default_factory=dict)
+    """These override what the backend declares."""
+    server: ServerCommand | None = None
+    """The suite starts this server, which holds the store."""
+    call_limit_s: float = CALL_LIMIT_S
+    directory: Path | None = None
+    """The stores are created below this directory. By default they are in memory."""
+    named_by: tuple[str, ...] = ()
+    """If `program` does not say how a command line names the backend, these arguments do."""
+
+    @property
+    def arguments(self) -> tuple[str, ...]:
+        """Return the arguments that name the backend. They must end a command line."""
+        program = self.program
+        if isinstance(program, tuple):
+            return self.named_by or ("--", *program)
+        if callable(program):
+            program = f"{program.__module__}:{getattr(program, '__qualname__', 'factory')}"
+        return self.named_by or (program,)
+
+    @property
+    def name(self) -> str:
+        return shlex.join(it for it in self.arguments if it not in ("--", "--mutant"))
+
+
+class BackendUnderTest:
+    """This holds what the suite knows about a backend, and hands out its workers."""
+
+    def __init__(self, target: Target, scratch: Path) -> None:
+        """Greet the backend. Raise AdapterError or UsageError if it cannot be tested."""
+        self.target, self.scratch = target, scratch
+        self.server: ServerPlace | None = None
+        """While this is set, each run starts the server here, and records the server's files."""
+        self.fixed_paths: set[str] = set()
+        """Every new store has these paths, so nothing in them is random."""
+        self.queue: QueueCheck | None = None
+        """What `Queue` makes of a task store in Python, once the suite has opened one."""
+        self._program = target.program
+        self._idle: defaultdict[tuple[bool, int], list[Worker]] = defaultdict(list)
+        self._unreaped: deque[Worker] = deque()
+        if isinstance(target.program, str):
+            place_of(target.program)
+        for name in () if isinstance(target.program, tuple) else _PRELOADED:
+            import_module(name)
+        worker = self.worker()
+        self.retire(worker)
+        self.end_workers()
+        declared = worker.hello["capabilities"]
+        try:
+            capabilities_of(declared)
+        except UsageError as error:
+            raise AdapterError(f"{target.name} declares a wrong capability: {error}") from None
+        on_server = {} if target.server is None else {"uses_path": False}
+        self.capabilities = capabilities_of({**declared, **target.capabilities, **on_server})
+        self.features = frozenset(worker.hello["features"])
+        self.model = model_for(self.capabilities, self.features)
+        # Otherwise each worker imports the backend, whose module may have a state of its own.
+        if self.capabilities.fork_safe and isinstance(target.program, str) and not target.server:
+            self._program = resolve(target.program)
+
+    def worker(self, gated: bool = False, boot: int = 0) -> Worker:
+        """Return a worker that has no store open.
+
+        The oldest comes first, as in a run with new processes. A store may sort its files by
+        process id, and a finding must repeat by itself.
+        """
+        idle = self._idle[gated, boot]
+        idle.sort(key=lambda it: -it.pid)
+        return idle.pop() if idle else Worker(self._program, gated, boot, self.target.call_limit_s)
+
+    def release(self, worker: Worker, boot: int) -> None:
+        """Take back a worker that has closed its store."""
+        if worker.opens < _OPENS_MAX:
+            self._idle[worker.gate is not None, boot].append(worker)
+        else:
+            self.retire(worker)
+
+    def retire(self, worker: Worker) -> None:
+        """Kill a worker. Its process id stays taken for a while, as if it had been used again."""
+        worker.kill()
+        self._unreaped.append(worker)
+        if len(self._unreaped) > _UNREAPED_MAX:
+            self._unreaped.popleft().reap()
+
+    def end_workers(self) -> None:
+        """End all idle workers, so that no later run depends on the earlier ones."""
+        for workers in self._idle.values():
+            while workers:
+                self.retire(workers.pop())
+        while self._unreaped:
+            self._unreaped.pop().reap()
+
+    @contextmanager
+    def own_server(self) -> Iterator[None]:
+        """Give the runs of the block a server of their own, which the suite may crash."""
+        assert self.target.server is not None, "the user has named a server"
+        self.end_workers()
+        self.server = ServerPlace(self.target.server)
+        try:
+            with mock.patch.dict(os.environ, self.server.environment):
+                yield
+        finally:
+            self.end_workers()
+            self.server.end()
+            self.server = None

@@ -1,0 +1,168 @@
+"""The judge names the right effect, also where `Backend.tla` is silent: owners, ids and errors."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from lychgate_conformance.capabilities import Capabilities
+from lychgate_conformance.linearizability import Call, Effect, Violation, after_power_cut, judge
+from lychgate_conformance.models.tasks import Tasks
+from lychgate_conformance.scenario import words
+
+FAILED = {"error": {"code": "storage", "message": "EIO", "definite": False}}
+
+
+class History:
+    """This writes a history of calls that follow each other. A worker is one session."""
+
+    def __init__(self, **capabilities: Any) -> None:
+        self.model = Tasks(Capabilities(uses_path=True, **capabilities))
+        self.calls: list[Call] = []
+        self.start = frozenset([self.model.empty])
+
+    def add(self, text: str, result: Any = None, reply: Any = None, struck: bool = False) -> Any:
+        """Add a call, and return its request."""
+        [word], now = words(text), 2 * len(self.calls)
+        request = self.model.request(word, {}, self.calls)
+        reply = reply or {"ok": result}
+        self.calls.append(Call(word, word.worker, request, now, now + 1, reply, struck=struck))
+        return request
+
+    def effect(self) -> Effect | None:
+        try:
+            judge(self.model, self.calls, self.start)
+        except Violation as violation:
+            return violation.effect
+        return None
+
+    def ids_after_power_cut(self, **options: float) -> set[str]:
+        """Return the ids of the tasks in each state, as one text for each state."""
+        states = after_power_cut(self.model, self.calls, options, self.start)
+        return {"".join(sorted(task.task_id for task in it.tasks)) for it in states}
+
+
+@pytest.mark.parametrize(
+    ("shown", "effect"),
+    [
+        ("new", None),
+        ("", Effect.LOST),
+        ("old", Effect.CHANGED),
+        ("new new", Effect.DUPLICATED),
+        ("new removed", Effect.CAME_BACK),
+    ],
+)
+def test_the_effect_says_what_is_wrong(shown: str, effect: Effect | None) -> None:
+    history = History()
+    history.add("open")
+    tasks = {name: history.add("task:a", "a") for name in ("old", "new")}
+    tasks["removed"] = history.add("task:b", "b")
+    history.add("done:b")
+    history.add("pending", [tasks[it] for it in shown.split()])
+    assert history.effect() is effect
+
+
+def test_a_task_is_lost_even_if_nobody_knows_which_version_it_has() -> None:
+    history = History()
+    history.add("open")
+    history.add("task:a", "a")
+    history.add("task:a", reply=FAILED, struck=True)
+    history.add("pending", [])
+    assert history.effect() is Effect.LOST
+
+
+@pytest.mark.parametrize(
+    ("owner_closes", "shows", "effect"),
+    [
+        (True, True, None),
+        (True, False, Effect.LOST),
+        (False, False, None),
+        (False, True, Effect.DUPLICATED),
+    ],
+)
+def test_a_newcomer_adopts_exactly_the_orphans(
+    owner_closes: bool, shows: bool, effect: Effect | None
+) -> None:
+    history = History()
+    history.add("open")
+    task = history.add("task:a", "a")
+    history.add("close" if owner_closes else "sync")
+    history.add("2/open")
+    history.add("2/pending", [task] * shows)
+    assert history.effect() is effect
+
+
+def test_a_task_whose_id_nobody_has_seen_may_appear_under_any_id() -> None:
+    history = History(caller_ids=False)
+    history.add("open")
+    task = history.add("task", reply=FAILED, struck=True)
+    history.add("pending", [{**task, "task_id": "17"}])
+    assert history.effect() is None
+
+
+def test_an_error_needs_a_fault_in_its_own_session() -> None:
+    history = History()
+    history.add("open")
+    history.add("2/open")
+    history.add("task:a", reply=FAILED, struck=True)
+    history.add("task:b", reply=FAILED)
+    assert history.effect() is None
+    history.add("2/task:c", reply=FAILED)
+    assert history.effect() is Effect.RAISES
+
+
+@pytest.mark.parametrize(("strict", "effect"), [(True, Effect.CAME_BACK), (False, None)])
+def test_only_a_strict_store_must_show_a_failed_add_at_once(
+    strict: bool, effect: Effect | None
+) -> None:
+    history = History(strict_after_failure=strict)
+    history.add("open")
+    task = history.add("task:a", reply=FAILED, struck=True)
+    history.add("pending", [])
+    history.add("close")
+    history.add("2/open")
+    history.add("2/pending", [task])
+    assert history.effect() is effect
+
+
+def test_no_store_may_let_a_failed_add_undo_a_later_removal() -> None:
+    history = History()
+    history.add("open")
+    task = history.add("task:a", reply=FAILED, struck=True)
+    history.add("done:a")
+    history.add("pending", [task])
+    assert history.effect() is Effect.CAME_BACK
+
+
+def test_a_batched_task_is_durable_after_its_sync() -> None:
+    history = History()
+    history.add("open")
+    history.add("task:a", "a")
+    history.add("sync")
+    history.add("task:b", "b")
+    assert history.ids_after_power_cut(fsync_frequency=60) == {"a", "ab"}
+    assert history.ids_after_power_cut(fsync_frequency=0) == {"ab"}
+
+
+def test_the_removal_of_an_adopted_task_is_durable() -> None:
+    history = History()
+    history.add("2/open")
+    task = history.add("2/task:a", "a")
+    history.add("2/close")
+    history.add("open")
+    history.add("pending", [task])
+    history.add("done:a")
+    assert history.ids_after_power_cut() == {""}
+
+
+@pytest.mark.parametrize(("strict", "left"), [(True, {""}), (False, {"", "a"})])
+def test_only_a_strict_store_must_make_a_repeated_removal_durable(
+    strict: bool, left: set[str]
+) -> None:
+    history = History(strict_after_failure=strict)
+    history.add("open")
+    history.add("task:a", "a")
+    history.add("done:a", reply=FAILED, struck=True)
+    history.add("done:a")
+    assert history.ids_after_power_cut() == left

@@ -1,0 +1,380 @@
+"""Check the delivery queue's files against spec/delivery/Delivery.tla, one step at a time.
+
+Each rule lets `DeliveryQueue` make one system call. The call, its file and its bytes must be those
+of the specification. After a power cut, the specification says which cells survive, and the test
+builds the files from the bytes that the queue really wrote. harness/spec_machine.py explains
+`@action`, and delivery_system.py explains cells. The queue has such small limits that it compacts
+by itself.
+"""
+
+from __future__ import annotations
+
+import errno
+from collections import defaultdict
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+from hypothesis.stateful import invariant
+
+from derived.delivery.support.system import REASONS, System, file_name
+from harness.host import STORE
+from harness.spec_machine import SpecMachine, State, action, load
+from harness.walk import run_examples, walk_every_edge
+from lychgate import StorageError
+from lychgate.core.lock import clean_flag
+from lychgate.delivery.errors import DeliveryCorrupt, DeliveryPoisoned, Result
+from lychgate.delivery.queue import DeliveryQueue
+from lychgate.delivery.recovery import Truncation
+from lychgate.delivery.results import Enqueued
+from lychgate.delivery.segments import LOCK
+
+READING = ("ListQueue", "ReadMeta", "ReadSegment")
+BETWEEN_CALLS = ("down", "idle", "poisoned", "corrupt")
+
+
+class Delivery(SpecMachine):
+    sets = {
+        "out": "Outcomes",
+        "write": "Writes",
+        "item": "Seqs",
+        "to": "States",
+        "hurt": "Hurts",
+        "name": "Segments",
+    }
+
+    def set_up(self) -> None:
+        self.system = System(self)
+        self.clean_up.callback(self.system.host.close)
+        # This maps each inode to the bytes of its cells.
+        self.written: dict[int, list[bytes]] = defaultdict(list)
+        self.last_clean_flag = b""
+        self.torn: Truncation | None = None  # The last recovery had to drop this record.
+        self.flipped: dict[str, bytes] = {}  # Another program has changed a bit of these files.
+
+    @property
+    def queue(self) -> DeliveryQueue:
+        assert self.system.queue is not None, "the open has not returned"
+        return self.system.queue
+
+    # OPENING AND RECOVERY.
+
+    @action
+    def read_flag(self) -> None:
+        self.system.begin(self.system.open)
+        self._step("read", LOCK)
+
+    @action
+    def set_flag(self) -> None:
+        self._step("overwrite", LOCK)
+
+    @action
+    def list_queue(self) -> None:
+        if self.before["pc"] == "poisoned" and self.system.queue:
+            self.system.begin(self.queue.recover)
+        elif self.before["pc"] == "poisoned":  # A failed open leaves no queue object to recover.
+            self.system.begin(self.system.open)
+            self._step("read", LOCK)
+            self._step("overwrite", LOCK)
+        self._read()
+
+    @action
+    def read_meta(self) -> None:
+        self._read()
+
+    @action
+    def read_segment(self) -> None:
+        me, self.torn = self.state["me"], None
+        if me["segs"]:
+            name = f"gen{me['gen']}seg{me['segs']}"
+            valid = sum(map(len, self.written[_inodes(self.state)[name]][: 2 * me["last"]]))
+            if rest := len(self._specified_files()[file_name(name)]) - valid:
+                self.torn = Truncation(f"{STORE}/{file_name(name)}", valid, rest)
+        self._read()
+
+    def _read(self) -> None:
+        """Let the queue read everything at the last reading step, since reads change nothing."""
+        if self.state["pc"] not in READING:
+            self._step("list_dir", "")
+
+    # CHANGES AND COMPACTION.
+
+    @action
+    def create_segment(self, out: str, then: int) -> None:
+        me = self.state["me"]
+        if self.before["pc"] == "copy.CreateSegment":
+            return self._step("open", file_name(f"gen{me['new']}seg{me['n']}"), out)
+        self._begin_change_that_needs_room()
+        self._step("open", file_name(f"gen{me['gen']}seg{self.before['me']['segs'] + 1}"), out)
+
+    @action
+    def append_event(self, item: int, to: str, write: str) -> None:
+        self._begin_change(item, to)
+        self._write("seg", write)
+
+    @action
+    def copy_items(self, out: str) -> None:
+        self._write("new", out)
+
+    @action
+    def fsync_segment(self, out: str, then: int) -> None:
+        role = "seg" if self.before["pc"] == "FsyncSegment" else "new"
+        self._step("fsync", self._file_of(role), out)
+
+    @action
+    def unlink_segment(self, out: str, then: int) -> None:
+        self._begin_change_that_needs_room()
+        active = f"gen{self.before['me']['gen']}"
+        segments = [name for name in _inodes(self.before) if name.startswith("gen")]
+        old = [name for name in segments if not name.startswith(active)]
+        self._step("unlink", file_name(min(old)), out)
+
+    @action
+    def fsync_queue_dir(self, out: str, then: int) -> None:
+        self._begin_change_that_needs_room()
+        self._step("fsync_dir", "", out)
+
+    # THE MANIFEST, THE FORMAT MARKER, AND CLOSING.
+
+    @action
+    def unlink_meta(self, out: str) -> None:
+        self._step("unlink", self._temporary(), out)
+
+    @action
+    def create_meta(self, out: str) -> None:
+        self._begin(lambda: self.queue.close())
+        self._step("open", self._temporary(), out)
+
+    @action
+    def write_meta(self, out: str) -> None:
+        self._write("meta", out)
+
+    @action
+    def fsync_meta(self, out: str, then: int) -> None:
+        self._step("fsync", self._temporary(), out)
+
+    @action
+    def rename_meta(self, out: str) -> None:
+        self._step("rename", self._temporary(), out)
+
+    @action
+    def clear_flag(self) -> None:
+        self._begin(lambda: self.queue.close())
+        self._step("overwrite", LOCK)
+        self.last_clean_flag = self.system.host.files()[LOCK]
+
+    # THE FAULTS.
+
+    @action
+    def kill(self) -> None:
+        if self.before["pc"] == "poisoned" and self.system.queue:
+            self.queue.close()  # Closing a poisoned queue must leave the same files as a kill.
+        self.system.kill()
+
+    @action
+    def kill_in_write(self, item: int, to: str) -> None:
+        self._begin_change(item, to)
+        self._write("seg", "killed")
+        self.system.kill()
+
+    @action
+    def host_crash(self, then: int) -> None:
+        """Cut the power. The dirty flag is never fsynced, so its last clean value comes back."""
+        files = self._specified_files() | {LOCK: self.last_clean_flag}
+        self.system.host.power_cut(files)
+        self.system.kill()
+
+    @action
+    def foreign(self, hurt: str) -> None:
+        if hurt == "tail":
+            for name, inode in _inodes(self.before).items():
+                self.written[inode][len(_cells(self.before, name)) :] = [b"garbage"]
+        elif hurt == "middle":  # The lost cell stands for any damage to the first record.
+            for name, inode in _inodes(self.before).items():
+                if _cells(self.state, name) != _cells(self.before, name):
+                    data = bytearray(self.system.host.files()[file_name(name)])
+                    record_bytes = sum(map(len, self.written[inode][:2]))
+                    data[self.random.randrange(record_bytes)] ^= 1 << self.random.randrange(8)
+                    self.flipped[file_name(name)] = bytes(data)
+        self._mount_in_same_boot()
+
+    @action
+    def delete_segment(self, name: str) -> None:
+        self._mount_in_same_boot()
+
+    def _mount_in_same_boot(self) -> None:
+        flag = self.system.host.files()[LOCK]
+        self.system.host.tamper(self._specified_files() | {LOCK: flag})
+        self.system.kill()
+
+    # THE QUEUE IS IN THE STATE OF THE SPECIFICATION.
+
+    @invariant()
+    def files_match(self) -> None:
+        files = self.system.host.files()
+        is_clean = files.pop(LOCK, None) == clean_flag(self.system.host.machine.boot)
+        assert is_clean == (self.state["flag"] == "clean"), "the dirty flag differs"
+        assert files == self._specified_files(), f"the files are {files}"
+
+    @invariant()
+    def poisoned_matches(self) -> None:
+        if self.system.queue and self.state["pc"] == "poisoned":
+            with pytest.raises(DeliveryPoisoned):
+                self.queue.items()
+        elif self.system.queue and self.state["me"]["why"] not in ("open", "confirm"):
+            assert not self.queue.stats()["poisoned"], "the queue is poisoned"
+
+    @invariant()
+    def memory_matches(self) -> None:
+        if self.state["pc"] != "idle":
+            return
+        me, stats = self.state["me"], self.queue.stats()
+        items = self.system.consumer.states(self.queue)
+        items |= {view.sequence: REASONS[view.reason] for view in self.queue.items() if view.reason}
+        wanted = {number: st for number, st in enumerate(me["st"], 1) if st != "absent"}
+        assert items == wanted, f"the items are {items}"
+        assert all(self.queue.read(n).payload == b"%d" % n for n in items), "a payload differs"
+        assert stats["sequence_high"] == me["high"], "the highest number differs"
+        assert (stats["generation"], stats["segments"]) == (me["gen"], me["segs"]), "log differs"
+        assert self.queue.truncation == self.torn, f"the truncation is {self.queue.truncation}"
+        opened = self.system.process.fs.open_descriptors()
+        assert opened <= 1 + me["segs"], "more than the lock file and the segments are open"
+
+    @invariant()
+    def corruption_is_reported_again(self) -> None:
+        if self.state["pc"] == "corrupt":
+            with pytest.raises(DeliveryCorrupt):
+                self.system.open()
+
+    # TAKING A STEP.
+
+    def _begin(self, function: Callable[[], object]) -> None:
+        """Begin a call of the queue, unless this step belongs to a call in progress."""
+        if self.before["pc"] == "idle":
+            self.system.begin(function)
+
+    def _begin_change_that_needs_room(self) -> None:
+        """Begin the change for which the queue must add a segment, or compact its log."""
+        if self.before["pc"] != "idle":
+            return
+        edge = self.taken[-1]
+        if edge.arguments["out"] != "ok":  # The specification forgets a change that fails at once.
+            others = self.model.allowed(self.before.number, edge.rule)
+            edge = self.random.choice([other for other in others if other.arguments["out"] == "ok"])
+        self._begin_change(*State(self.model.graph, edge.target)["me"]["ev"])
+
+    def _begin_change(self, item: int, to: str) -> None:
+        def change() -> None:
+            if to == "pending":
+                assert self.queue.enqueue(b"%d" % item) == Enqueued(Result.OK, item)
+            elif to == "claimed":
+                self.system.consumer.claim(self.queue, item)
+            elif to == "delayed":
+                self.system.consumer.retry(self.queue, item)
+            elif to == "absent":
+                assert self.queue.ack(item) is Result.OK
+            else:
+                assert self.queue.quarantine(item, to[0]) is Result.OK
+
+        self._begin(change)
+
+    def _write(self, role: str, out: str) -> None:
+        """Let the queue append to a file. An interrupted write stores one cell or none."""
+        file, inode = self._file_of(role), self.before["fs"]["fd"][role]
+        self._expect("append", file)
+        assert (call := self.system.next_call)
+        old, new = (state["fs"]["ino"][inode - 1]["mem"] for state in (self.before, self.state))
+        cells = self.system.cells(call)[: None if out == "ok" else len(new) - len(old)]
+        names = [name for name, _ in cells]
+        assert (*old, *names) == new, f"the queue writes {names} in place of {new[len(old) :]}"
+        self.written[inode][len(old) :] = [data for _, data in cells]
+        if out in ("part", "killed"):
+            self.system.process.fs.append(call.arguments[0], cells[0][1])
+        if out != "killed":
+            self._step("append", file, out)
+
+    def _expect(self, name: str, file: str) -> None:
+        call = self.system.next_call
+        real = f"{call.name}({call.path.removeprefix(STORE).lstrip('/')})" if call else "nothing"
+        assert real == f"{name}({file})", f"the queue calls {real} in place of {name}({file})"
+
+    def _step(self, name: str, file: str, out: str = "ok") -> None:
+        """Make the next system call or inject an error, and check how the queue's call ends."""
+        self._expect(name, file)
+        call, pc = self.system.call, self.state["pc"]
+        assert call is not None
+        call.step(None if out == "ok" else OSError(errno.EIO, "injected"))
+        if call.next_call is not None:
+            is_opening = file == LOCK and self.before["pc"] == "poisoned"
+            assert pc not in BETWEEN_CALLS or is_opening, f"the call goes on where it is {pc}"
+            return
+        error = call.error
+        wanted = {"poisoned": StorageError, "corrupt": DeliveryCorrupt}.get(pc, type(None))
+        ended = f"the call ends with {error!r} where it is {pc}"
+        assert pc in BETWEEN_CALLS and isinstance(error, wanted), ended
+        if isinstance(error, StorageError) and self.system.queue:
+            assert not error.definite, "the error says that nothing has happened"
+        if pc == "down" or not self.system.queue:
+            assert not self.system.process.fs.open_descriptors(), "a file stays open"
+            self.system.kill()
+
+    def _temporary(self) -> str:
+        return file_name("format.tmp" if self.before["pc"].startswith("fmt.") else "manifest.tmp")
+
+    def _file_of(self, role: str) -> str:
+        inode = self.before["fs"]["fd"][role]
+        return next(file_name(name) for name, it in _inodes(self.before).items() if it == inode)
+
+    def _specified_files(self) -> dict[str, bytes]:
+        """Return the files that the specification expects.
+
+        A cell "0" becomes NUL bytes, and every other cell becomes the bytes that the queue wrote.
+        """
+        files = {}
+        for name, inode in _inodes(self.state).items():
+            cells = zip(_cells(self.state, name), self.written[inode], strict=False)
+            parts = (bytes(len(data)) if cell == "0" else data for cell, data in cells)
+            files[file_name(name)] = b"".join(parts)
+        return files | self.flipped
+
+
+def _inodes(state: State) -> dict[str, int]:
+    return {name: inode for name, inode in state["fs"]["dir"].items() if inode}
+
+
+def _cells(state: State, name: str) -> Any:
+    return state["fs"]["ino"][state["fs"]["dir"][name] - 1]["mem"]
+
+
+SMALL_MODELS = [
+    "DeliveryTinyFaultKill",
+    "DeliveryTinyCrash",
+    "DeliveryTinyTwice",
+    "DeliveryTinyTwo",
+    "DeliveryTinyHurt",
+    "DeliveryTorn",
+]
+LARGER_MODELS = [
+    "DeliveryTinyKill",
+    "DeliveryTinyFault",
+    "Delivery",
+    "DeliveryClose",
+    "DeliveryEnds",
+    "DeliveryDeleted",
+]
+
+
+@pytest.mark.parametrize(
+    "model", [*SMALL_MODELS, *(pytest.param(it, marks=pytest.mark.slow) for it in LARGER_MODELS)]
+)
+def test_every_edge(model: str) -> None:
+    walk_every_edge(Delivery, model)
+
+
+def test_the_small_models_take_every_action() -> None:
+    models = [load(Delivery, name) for name in SMALL_MODELS]
+    assert {rule for model in models for rule in model.states_by_rule} == set(models[0].rules)
+
+
+def test_random_behaviours() -> None:
+    run_examples(Delivery, "DeliveryCloseFault", examples=50)

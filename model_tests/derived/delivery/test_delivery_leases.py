@@ -1,0 +1,261 @@
+"""Check leases, receipts, order and clock jumps against spec/delivery/DeliverySpec.tla.
+
+Each rule makes one call of `DeliveryQueue`, or moves its clock. The length of a tick is drawn,
+and is often one millisecond, so the test notices a lease that ends a little early or late. The
+queue's clock differs from that of its file system, so the queue cannot pass by reading the wrong
+one. The log is small, so that compactions come between the calls.
+"""
+
+from __future__ import annotations
+
+import errno
+from collections import Counter
+from typing import Any
+
+import pytest
+from hypothesis.stateful import invariant
+
+from derived.delivery.support.consumer import draw_buffer_sizes
+from harness.disk_files import text
+from harness.host import STORE, Host, HostFs, ShortFs
+from harness.spec_machine import SpecMachine, action
+from harness.walk import run_examples, walk_every_edge
+from lychgate import StorageError
+from lychgate.delivery.errors import DeliveryLimits, DeliveryLocked, DeliveryPoisoned, Result
+from lychgate.delivery.queue import DeliveryQueue
+from lychgate.delivery.results import Claim, Claimed, Enqueued, Payload
+from lychgate.delivery.segments import LOCK
+from lychgate_conformance.powercut.moment import Moment
+from lychgate_tools.simulator.faults import SimulatedFault
+
+OFFSET_MS = 1_234_567_890_123
+HELD = {"pending": "delayed", "claimed": "leased"}
+
+
+class DeliveryLeases(SpecMachine):
+    sets = {
+        "consumer": "Consumers",
+        "item": "Items",
+        "receipt": "1..AttemptMax",
+        "is_shown": "BOOLEAN",
+        "reason": "Reasons",
+        "time": "0..Latest",
+    }
+
+    def set_up(self) -> None:
+        self.attempts_max = self.model.constant("AttemptMax")
+        self.tick_ms = self.draw(1, 10**8) if self.random.randrange(2) else 1
+        self.payload_max = self.draw(1, 100)
+        self.payloads: dict[int, bytes] = {}
+        self.reasons: dict[int, str] = {}
+        self.host = Host(None)
+        draw_buffer_sizes(self)
+        self._open()
+
+    def _open(self) -> None:
+        """Open the queue with new limits. They admit the model's items, and the one of `fail`."""
+        items = len(self.state["item"]) + 1
+        self.limits = {
+            "max_items": items + self.draw(0, 3),
+            "max_payload_bytes": self.payload_max,
+            "segment_bytes": 64 + 2 * self.payload_max + self.draw(0, 500),
+            "max_segments": items + self.draw(1, 3),
+        }
+        self.fs = self.host.start(self.random.choice([HostFs, ShortFs])).fs
+        self.queue = DeliveryQueue(STORE, **self.limits, clock=self._clock, fs=self.fs)
+        self.has_lock_file = True
+
+    def _clock(self) -> float:
+        # The extra half millisecond keeps rounding errors from changing the tick.
+        return (self._ms(self.state["now"]) + 0.5) / 1000
+
+    def _ms(self, time: int) -> int:
+        return OFFSET_MS + time * self.tick_ms
+
+    def _item(self, number: int) -> Any:
+        return self.state["item"][number - 1]
+
+    # THE CALLS.
+
+    @action
+    def enqueue(self) -> None:
+        number = self.before["next"]
+        self.payloads[number] = self.random.randbytes(self.random.randint(0, self.payload_max))
+        assert self.queue.enqueue(self.payloads[number]) == Enqueued(Result.OK, number)
+
+    @action
+    def claim(self, consumer: str, item: int) -> None:
+        now = self._item(item)
+        wanted = Claimed(Result.OK, Claim(item, now["attempt"], self._ms(now["until"])))
+        if self.random.randrange(2):
+            claim, payload = next(self.queue.deliveries(now["length"] * self.tick_ms))
+            assert payload == self.payloads[item], "a payload differs"
+            claimed = Claimed(Result.OK, claim)
+        else:
+            claimed = self.queue.claim(now["length"] * self.tick_ms)
+        assert claimed == wanted, f"the claim of item {item} returns {claimed}"
+
+    @action
+    def ack(self, consumer: str, item: int, receipt: int, is_shown: bool) -> None:
+        assert self.queue.ack(item, receipt if is_shown else None) is Result.OK
+
+    @action
+    def retry(self, consumer: str, item: int, receipt: int, is_shown: bool) -> None:
+        delay = self._item(item)["length"] * self.tick_ms
+        assert self.queue.retry(item, delay, receipt if is_shown else None) is Result.OK
+
+    @action
+    def quarantine(
+        self, consumer: str, item: int, receipt: int, is_shown: bool, reason: str
+    ) -> None:
+        given = text(self.draw(0, 100)) + reason
+        self.reasons[item] = given.encode()[: self.payload_max].decode(errors="ignore")
+        assert self.queue.quarantine(item, given, receipt if is_shown else None) is Result.OK
+
+    # THE FAULTS.
+
+    @action
+    def fail(self) -> None:
+        """Let a change fail before it writes, by an error or because its lock file is gone."""
+        if self.random.randrange(4) == 3:
+            self.host.machine.unlink(f"{STORE}/{LOCK}")
+            self.has_lock_file = False
+        else:
+            self.fs.inject(SimulatedFault(self.fs.calls + self.random.randint(1, 2), errno.EIO))
+        with pytest.raises(StorageError):
+            self.queue.enqueue(b"")
+        if self.has_lock_file:  # Even a poisoned queue keeps other instances out.
+            with pytest.raises(DeliveryLocked):
+                DeliveryQueue(STORE, fs=self.host.start().fs)
+
+    @action
+    def reopen(self) -> None:
+        """Recover the queue, or open it again after a close, a kill or a power cut, or do both."""
+        has_recovered = self.has_lock_file and self.random.randrange(2)
+        if has_recovered:
+            self.queue.recover()
+        elif not self.has_lock_file:
+            with pytest.raises(StorageError):
+                self.queue.recover()
+        if not has_recovered or self.random.randrange(2):
+            self.random.choice([self.queue.close, self.fs.kill, self._cut_power])()
+            if self.random.randrange(4) == 3:
+                self._try_small_limits()
+            self._open()
+
+    def _cut_power(self) -> None:
+        crash, directory = Moment(self.host.machine.disk), self.host.machine.directory
+        assert STORE[1:] in crash.durable_entries(directory("/").number), "the directory is lost"
+        entries = crash.durable_entries(directory(STORE).number)
+        self.host.power_cut({name: crash.durable_content(inode) for name, inode in entries.items()})
+
+    def _try_small_limits(self) -> None:
+        """Check that limits which cannot hold the stored items are rejected."""
+        count = sum(item["st"] not in ("absent", "acked") for item in self.state["item"])
+        too_small = [
+            {"max_segments": 1, "segment_bytes": 64 * count + 59},
+            {"max_items": count - 1},
+        ]
+        for limit in too_small[:count]:
+            with pytest.raises(DeliveryLimits):
+                DeliveryQueue(
+                    STORE, **self.limits | limit, clock=self._clock, fs=self.host.start().fs
+                )
+
+    # THE CLOCK. `_clock` reads it from the state, so these rules have nothing left to do.
+
+    @action
+    def tick(self) -> None: ...
+
+    @action
+    def jump(self, time: int) -> None: ...
+
+    # THE QUEUE IS IN THE STATE OF THE SPECIFICATION.
+
+    @invariant()
+    def poisoned_matches(self) -> None:
+        assert self.queue.stats()["poisoned"] == self.state["poisoned"], "poisoned differs"
+        if self.state["poisoned"]:
+            with pytest.raises(DeliveryPoisoned):
+                self.queue.claim()
+
+    @invariant()
+    def limits_hold(self) -> None:
+        if self.state["poisoned"]:
+            return
+        sizes = [len(data) for name, data in self.host.files().items() if "segment" in name]
+        assert len(sizes) <= self.limits["max_segments"], "the log has too many segments"
+        assert max(sizes, default=0) <= self.limits["segment_bytes"], "a segment is too large"
+        assert self.queue.enqueue(bytes(self.payload_max + 1)) == Enqueued(Result.TOO_LARGE)
+
+    @invariant()
+    def items_match(self) -> None:
+        if self.state["poisoned"]:
+            return
+        assert self.queue.stats()["sequence_high"] + 1 == self.state["next"], "next differs"
+        views = {view.sequence: view for view in self.queue.items()}
+        live = [
+            n for n, it in enumerate(self.state["item"], 1) if it["st"] not in ("absent", "acked")
+        ]
+        assert list(views) == live, f"the queue has the items {list(views)}"
+        for number, view in views.items():
+            item = self._item(number)
+            until = self._ms(item["until"]) if item["attempt"] else 0
+            wanted = item["attempt"], until, self.reasons.get(number, "")
+            assert (view.attempts, view.until_ms, view.reason) == wanted, f"an item is {view}"
+            states = (
+                ("quarantined",) if item["st"] == "quarantined" else ("available", HELD[item["st"]])
+            )
+            assert view.state in states, f"an item is {view}"
+            assert self.queue.read(number).payload == self.payloads[number], "a payload differs"
+        for number, item in enumerate(self.state["item"], 1):
+            if gone := {"absent": Result.NOT_FOUND, "acked": Result.ALREADY_DONE}.get(item["st"]):
+                assert self.queue.read(number) == Payload(gone), f"read is not {gone.name}"
+                assert self.queue.ack(number) is gone, f"ack is not {gone.name}"
+        counts, stats = Counter(view.state for view in views.values()), self.queue.stats()
+        assert {state: stats[f"items_{state}"] for state in counts} == counts, "the counters differ"
+
+    @invariant()
+    def offers_what_can_be_claimed(self) -> None:
+        """Check that the queue would hand out exactly the item that the specification allows."""
+        if self.state["poisoned"]:
+            return
+        wanted = {edge.arguments["item"] for edge in self.allowed("claim")}
+        oldest = [view for view in self.queue.items() if view.state == "available"][:1]
+        offered = {view.sequence for view in oldest if view.attempts < self.attempts_max}
+        assert offered == wanted, f"the queue offers {[*offered]} in place of {[*wanted]}"
+        if not oldest:
+            assert self.queue.claim() == Claimed(Result.EMPTY), "a held item is claimed"
+
+    @invariant()
+    def late_consumers_are_told(self) -> None:
+        """Check that the queue rejects each call of a consumer for which the graph has no edge."""
+        if self.state["poisoned"]:
+            return
+        edges = self.allowed("ack")
+        allowed = {tuple(edge.arguments.values())[1:] for edge in edges}
+        claims = {claim for held in self.state["holds"].values() for claim in held}
+        calls = {(*claim, is_shown) for claim in claims for is_shown in (False, True)}
+        for number, receipt, is_shown in sorted(calls - allowed):
+            item, shown = self._item(number), receipt if is_shown else None
+            wanted = Result.NOT_CLAIMED if shown in (None, item["attempt"]) else Result.CLAIM_LOST
+            wanted = Result.ALREADY_DONE if item["st"] in ("acked", "quarantined") else wanted
+            assert self.queue.retry(number, 0, shown) is wanted, f"retry is not {wanted.name}"
+            assert self.queue.ack(number, shown) is wanted, f"ack is not {wanted.name}"
+            assert self.queue.quarantine(number, "late", shown) is wanted, "a reason is replaced"
+
+
+@pytest.mark.parametrize(
+    "model",
+    [
+        "DeliverySpecOne",
+        "DeliverySpecSteady",
+        pytest.param("DeliverySpecShort", marks=pytest.mark.slow),
+    ],
+)
+def test_every_edge(model: str) -> None:
+    walk_every_edge(DeliveryLeases, model)
+
+
+def test_random_behaviours() -> None:
+    run_examples(DeliveryLeases, "DeliverySpecSteady", examples=50)

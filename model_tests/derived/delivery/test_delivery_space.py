@@ -1,0 +1,128 @@
+"""Check which payloads the delivery queue admits against spec/delivery/DeliverySpace.tla.
+
+Each rule makes one call of `DeliveryQueue`. The model uses the sizes of the real records, so the
+files must have exactly the sizes that it predicts. harness/spec_machine.py explains `@action`.
+"""
+
+from __future__ import annotations
+
+from hypothesis.stateful import invariant
+
+from derived.delivery.support.consumer import Consumer, draw_buffer_sizes
+from harness.host import STORE, Host, HostFs, ShortFs
+from harness.spec_machine import SpecMachine, action
+from harness.walk import run_examples, walk_every_edge
+from lychgate.delivery.errors import Result
+from lychgate.delivery.queue import DeliveryQueue
+from lychgate.delivery.results import Enqueued
+
+
+class DeliverySpace(SpecMachine):
+    sets = {"size": "Payloads", "position": "1..ItemsMax", "reason": "Reasons"}
+
+    def set_up(self) -> None:
+        self.sizes = self.model.constant("Payloads")
+        self.reason_max = self.model.constant("ReasonMax")
+        self.limits = {
+            "max_items": self.model.constant("ItemsMax"),
+            "max_payload_bytes": self.reason_max,
+            "segment_bytes": self.model.constant("SegBytes"),
+            "max_segments": self.model.constant("SegMax"),
+        }
+        self.payloads: dict[int, bytes] = {}
+        self.consumer = Consumer()
+        self.host = Host(None)
+        draw_buffer_sizes(self)
+        self._open()
+
+    def _open(self) -> None:
+        fs = self.host.start(self.random.choice([HostFs, ShortFs])).fs
+        self.queue = DeliveryQueue(STORE, **self.limits, clock=self.consumer.clock, fs=fs)
+
+    def _maybe_reopen(self) -> None:
+        """Sometimes close the queue and open it again, which is no step of the specification."""
+        if self.random.randrange(10) == 9:
+            self.queue.close()
+            self._open()
+
+    def _number(self, position: int) -> int:
+        return self.queue.items()[position - 1].sequence
+
+    @action
+    def enqueue(self, size: int) -> None:
+        number, payload = len(self.payloads) + 1, self.random.randbytes(size)
+        self.payloads[number] = payload
+        enqueued = self.queue.enqueue(payload)
+        assert enqueued == Enqueued(Result.OK, number), f"a payload that has room gets {enqueued}"
+        self._maybe_reopen()
+
+    @action
+    def claim(self, position: int) -> None:
+        self.consumer.claim(self.queue, self._number(position))
+        self._maybe_reopen()
+
+    @action
+    def retry(self, position: int) -> None:
+        self.consumer.retry(self.queue, self._number(position))
+        self._maybe_reopen()
+
+    @action
+    def ack(self, position: int) -> None:
+        assert self.queue.ack(self._number(position)) is Result.OK
+        self._maybe_reopen()
+
+    @action
+    def quarantine(self, position: int, reason: int) -> None:
+        number = self._number(position)
+        given = b"r" * (reason + self.draw(0, 200) if reason == self.reason_max else reason)
+        assert self.queue.quarantine(number, given) is Result.OK
+        self._maybe_reopen()
+
+    @invariant()
+    def items_match(self) -> None:
+        views, states = self.queue.items(), self.consumer.states(self.queue)
+        items = [(view.payload_bytes, states[view.sequence], len(view.reason)) for view in views]
+        wanted = [(item["size"], item["st"], item["reason"]) for item in self.state["items"]]
+        assert items == wanted, f"the items are {items}"
+        for number in states:
+            assert self.queue.read(number).payload == self.payloads[number], "a payload differs"
+
+    @invariant()
+    def files_match(self) -> None:
+        sizes = [len(data) for name, data in self.host.files().items() if "segment" in name]
+        log = len(sizes), sizes[-1] if sizes else 0
+        wanted = self.state["log"], self.state["bytes"]
+        assert (log, sum(sizes)) == wanted, f"the segments have the sizes {sizes}"
+        assert self.queue.stats()["log_bytes"] == sum(sizes), "log_bytes differs"
+        most = 2 * self.limits["max_segments"] * self.limits["segment_bytes"]
+        assert self.queue.stats()["max_disk_bytes"] == most, "max_disk_bytes differs"
+
+    @invariant()
+    def other_payloads_are_rejected(self) -> None:
+        """Check that the queue rejects each payload for which the graph has no edge."""
+        admitted = {it.arguments["size"] for it in self.allowed("enqueue")}
+        for size in sorted(self.sizes - admitted):
+            result = self.queue.enqueue(bytes(size)).result
+            assert result is not Result.OK, "a payload that has no room is admitted"
+            assert result is self._rejection(size), f"a payload that has no room gets {result.name}"
+
+    def _rejection(self, size: int) -> Result:
+        """Return why a payload has no room, by asking the graph when it would have some."""
+
+        def has_room(state: int) -> bool:
+            return any(it.arguments["size"] == size for it in self.model.allowed(state, "enqueue"))
+
+        if not has_room(self.model.initial):
+            return Result.TOO_LARGE
+        state = self.state.number  # The consumer now acknowledges all that it can.
+        while steps := self.model.allowed(state, "ack") or self.model.allowed(state, "claim"):
+            state = steps[0].target
+        return Result.FULL if has_room(state) else Result.QUARANTINE_FULL
+
+
+def test_every_edge() -> None:
+    walk_every_edge(DeliverySpace, "DeliverySpaceTight")
+
+
+def test_random_behaviours() -> None:
+    run_examples(DeliverySpace, "DeliverySpaceScarce", examples=50)

@@ -1,0 +1,357 @@
+"""Workers that run `Disk` on one simulated host, and their logs in the terms of Wal.tla.
+
+Each call runs on a thread of its own, which stops before the first system call of each step. The
+twin draws the ids, values and due times, the sizes of reads, and where a line is torn.
+"""
+
+from __future__ import annotations
+
+import errno
+from bisect import bisect
+from collections.abc import Callable, Collection, Iterable, Mapping
+from typing import Any, NamedTuple
+from unittest.mock import patch
+
+from harness.disk_files import CODECS, LOG, PREFIX, line_of, log_entry, task_of, text, waiting_tasks
+from harness.host import CUTS_MAX, STORE, Host, ShortFs
+from harness.scheduler import SystemCall
+from harness.spec_machine import SpecMachine
+from harness.stepping import SteppedCall
+from lychgate import Disk, StorageError
+from lychgate.backend import PendingTask
+from lychgate.core import lines, wal
+from lychgate.core.fs import OpenMode
+from lychgate.disk.format import wal_add_line
+from lychgate.records import Codec
+from lychgate_conformance.powercut.micro_ops import Node
+from lychgate_conformance.powercut.moment import Moment
+from lychgate_tools.simulator.faults import SimulatedFault
+from lychgate_tools.simulator.fs import SimFs
+
+FOREIGN_FILE = f"{LOG}notes"
+NEVER_CREATED = f"{LOG}20000101-1-{'0' * 16}"
+
+ROTATE_BYTES = 800
+"""The lines of a model's tasks never fill a log of this size."""
+
+FILLER = "filler"
+"""This task only fills a log, and the specification does not know it."""
+
+FIRST_CALL = {
+    "Write": "append",
+    "Fsync": "fsync",
+    "Create": "open",
+    "Own": "try_lock",
+    "Copy": "append",
+    "FsyncCopy": "fsync",
+    "FsyncName": "fsync_dir",
+    "Unlink": "unlink",
+    "FsyncDeletion": "fsync_dir",
+    "Discard": "unlink",
+    "Claim": "try_lock",
+    "Merge": "append",
+    "FsyncMerge": "fsync",
+}
+"""Each step of Wal.tla begins with this system call."""
+
+
+class Members(NamedTuple):
+    """The files of a directory, or the tasks of a file.
+
+    Programs see `now`. Every power cut leaves all of `least`, and nothing outside `most`.
+    """
+
+    now: frozenset[Any]
+    least: frozenset[Any]
+    most: frozenset[Any]
+
+    @staticmethod
+    def of(now: Iterable[Any], outcomes: Collection[frozenset[Any]]) -> Members:
+        most = frozenset[Any]().union(*outcomes)
+        return Members(frozenset(now), most.intersection(*outcomes), most)
+
+
+class Logs(NamedTuple):
+    """The variables `dir` and `file` of Wal.tla. `file` omits files that no power cut can leave."""
+
+    dir: Members
+    file: Mapping[int, Members]
+
+
+class WorkerFs(ShortFs):
+    """Every close of this process reports an error, and its next listing may be out of date."""
+
+    next_listing: list[str] | None = None
+
+    def close(self, fd: int) -> None:
+        super().close(fd)
+        raise OSError(errno.EIO, "injected error")
+
+    def list_dir(self, path: str) -> list[str]:
+        listing, self.next_listing = self.next_listing, None
+        return super().list_dir(path) if listing is None else listing
+
+
+class Worker:
+    """A process with its `Disk`.
+
+    `call` is its call in progress. `must_raise` says whether that call has to end with an error,
+    and `check_result` judges what it returns otherwise.
+    """
+
+    def __init__(self, host: Host, twin: SpecMachine, codec: Codec) -> None:
+        self._twin = twin
+        self._codec = codec
+        self._process = host.start(WorkerFs)
+        self.fs: Any = self._process.fs
+        self.call: SteppedCall | None = None
+        self.must_raise = False
+        self.check_result: Callable[[Any], None] | None = None
+        self._last_call = ""
+        self.appended_bytes = 0  # The calls have appended this much since the last rewrite.
+        self._open()
+
+    def _open(self) -> None:
+        self._frequency = self._twin.draw(1, 1000) / 8
+        self.disk = Disk(
+            STORE,
+            PREFIX,
+            self._frequency,
+            codec=self._codec,
+            fs=self._process.port,
+            threads=self._process,
+        )
+        self.wal = self.disk._stores().tasks._wal
+        self._has_appended = False
+
+    @property
+    def next_call(self) -> SystemCall | None:
+        return self.call.next_call if self.call else None
+
+    def begin(
+        self, function: Callable[[], object], check_result: Callable[[Any], None] | None = None
+    ) -> None:
+        self.must_raise, self.check_result, self._last_call = False, check_result, ""
+        self._waiting_before = self.waiting()
+        self.call = SteppedCall(self._process, function, self._begins_step)
+        self._check_end()
+
+    def append(self, function: Callable[[], object], is_full: bool) -> None:
+        if is_full and not self.wal.needs_rewrite:
+            self._fill_log()
+        self._has_appended = True
+        self.begin(function)
+
+    def _fill_log(self) -> None:
+        """Add a task that just fits, and remove it, so that the next append finds the log full."""
+
+        def line_bytes(length: int) -> int:
+            return len(wal_add_line(self._codec, FILLER, "x" * length, None))
+
+        too_long = bisect(range(ROTATE_BYTES), ROTATE_BYTES - self.appended_bytes, key=line_bytes)
+        self.disk.add_task("x" * (too_long - 1), None, FILLER)
+        self.disk.remove_task(FILLER)
+
+    def sync(self) -> None:
+        """Sync the log. After an append, a tick does the same once the fsync is due."""
+        by_tick, self._has_appended = self._has_appended and self._twin.random.randrange(2), False
+        if by_tick:
+            due_at = self.fs.now() + self._frequency
+            assert self.disk.tick(due_at - 0.01) == due_at, "the fsync is due at another time"
+            self.begin(lambda: self.disk.tick(due_at))
+        else:
+            self.begin(self.disk.sync)
+
+    def step(self, error: OSError | None = None) -> None:
+        """Let the call run until its next step begins. `error` replaces its next system call."""
+        assert self.call is not None
+        self.call.step(error)
+        self._check_end()
+
+    def fail(self, is_injected: bool) -> None:
+        """Take a step that fails. A write leaves a part of a line, and an fsync drops its pages."""
+        call = self.next_call
+        assert call is not None
+        if call.name == "fsync":
+            if is_injected:
+                self.fs.inject(SimulatedFault(at=self.fs.calls + 1, code=errno.EIO))
+            self.step()
+            return
+        if call.name == "append":
+            fd, data = call.arguments
+            SimFs.append(self.fs, fd, data[: self._twin.random.randint(0, data.index(b"\n"))])
+        self.step(OSError(errno.ENOSPC, "injected error"))
+
+    def kill(self) -> None:
+        self._process.kill()
+
+    def waiting(self) -> frozenset[str]:
+        return frozenset(task_of(key.decode()) for key in self.wal.waiting)
+
+    def _begins_step(self, call: SystemCall) -> bool:
+        last, self._last_call = self._last_call, call.name
+        if call.name == "open":
+            return call.arguments[1] is OpenMode.CREATE_NEW
+        return call.name in FIRST_CALL.values() and not call.name == last == "append"
+
+    def _check_end(self) -> None:
+        if self.call is None or self.call.next_call is not None:
+            return
+        call, self.call = self.call, None
+        if self.must_raise:
+            assert isinstance(call.error, StorageError), f"the call has ended with {call.error!r}"
+            has_had_effect = self.waiting() != self._waiting_before
+            assert not (call.error.definite and has_had_effect), "the error denies an effect"
+        elif call.error is not None:
+            raise call.error
+        elif self.check_result is not None:
+            self.check_result(call.result)
+        if self.disk._is_closed:
+            self._open()
+
+
+class System:
+    """A host with a directory of logs. Each log has the same number as in the specification."""
+
+    def __init__(self, twin: SpecMachine) -> None:
+        self._twin = twin
+        self._codec = twin.random.choice(CODECS)
+        self._id_prefix = text(twin.draw(0, 12))
+        self._added: dict[str, PendingTask] = {}
+        self._names: dict[int, str] = {}
+        self._host = Host({FOREIGN_FILE: b""})
+        twin.clean_up.callback(self._host.close)
+        twin.clean_up.enter_context(patch.object(lines, "CHUNK_BYTES", 512 // twin.draw(1, 32)))
+        twin.clean_up.enter_context(patch.object(wal, "LINES_PER_WRITE", twin.draw(1, 2)))
+        twin.clean_up.enter_context(patch.object(wal, "ROTATE_BYTES", ROTATE_BYTES))
+        self._start_workers()
+
+    def path(self, file: int) -> str:
+        return f"{STORE}/{self._names.get(file, NEVER_CREATED)}"
+
+    def number_new_file(self, file: int) -> None:
+        logs = self._logs()
+        [name] = logs.keys() - self._names.values()
+        self._names[file], self._nodes[file] = name, logs[name]
+
+    # THE CALLS.
+
+    def add(self, name: str, task: str, is_full: bool) -> None:
+        worker, random = self.workers[name], self._twin.random
+        task_id, value = f"{self._id_prefix}/{task}", [text(self._twin.draw(0, 40))]
+        due_at = worker.fs.now() + random.randint(-99, 99) / 8 if random.randrange(2) else None
+        self._added[task] = task_id, value, due_at
+        if random.randrange(2):
+            worker.append(lambda: worker.disk.add_tasks([(value, due_at)], [task_id]), is_full)
+        else:
+            worker.append(lambda: worker.disk.add_task(value, due_at, task_id), is_full)
+
+    def remove(self, name: str, task: str, is_full: bool) -> None:
+        worker = self.workers[name]
+        worker.append(lambda: worker.disk.remove_task(self._added[task][0]), is_full)
+
+    def adopt(self, name: str, file: int) -> None:
+        """Begin a call that adopts, and whose listing of the directory has only this log."""
+        worker, had, wants_all = self.workers[name], self._waiting(name), self._twin.draw(0, 1)
+
+        def check(result: list[PendingTask]) -> None:
+            tasks, has = {task_of(task[0]) for task in result}, self._waiting(name)
+            least = has if wants_all else has - had
+            assert least <= tasks <= has, f"the call has returned the tasks {tasks}"
+            assert sorted(result) == sorted(map(self._added.__getitem__, tasks)), "a task differs"
+
+        worker.fs.next_listing = [FOREIGN_FILE, self._names.get(file, NEVER_CREATED)]
+        worker.begin(worker.disk.pending_tasks if wants_all else worker.disk.adopt_tasks, check)
+
+    def _waiting(self, name: str) -> frozenset[str]:
+        return frozenset(self._twin.state["me"][name]["waiting"])
+
+    # THE FAULTS.
+
+    def kill(self, name: str) -> None:
+        self.workers[name].kill()
+        self.workers[name] = Worker(self._host, self._twin, self._codec)
+
+    def delete(self, file: int) -> None:
+        self._host.machine.unlink(self.path(file))
+
+    def power_cut(self, survivors: Mapping[int, Collection[str]]) -> None:
+        """Restart the host with these files and tasks. Damage each line that contradicts them.
+
+        `Disk` leaves a log alone if it understands none of its lines (F3), which Wal.tla does not
+        show. So a log that keeps no line is empty.
+        """
+        files = {FOREIGN_FILE: b""}
+        for file, tasks in survivors.items():
+            written = bytes(self._nodes[file].data).splitlines(keepends=True)
+            kept = [line if _agrees(line, tasks) else b"\0" + line[1:] for line in written]
+            has_line = any(line.endswith(b"\n") and line[0] for line in kept)
+            later_version = line_of(b"new:a line of a later version")
+            files[self._names[file]] = b"".join([later_version, *kept]) if has_line else b""
+        self._host.power_cut(files)
+        self._start_workers()
+
+    def _start_workers(self) -> None:
+        logs = self._logs()
+        self._nodes = {file: logs[name] for file, name in self._names.items() if name in logs}
+        self._known: tuple[int, Logs] | None = None
+        self.workers = {
+            name: Worker(self._host, self._twin, self._codec) for name in self._twin.state["me"]
+        }
+
+    # THE STATE.
+
+    def logs(self) -> Logs:
+        """Return the logs, and what a power cut may leave of them on any POSIX file system."""
+        disk, directory = self._host.machine.disk, self._host.machine.directory(STORE)
+        if self._known is None or self._known[0] != len(disk.log):
+            crash = Moment(disk)
+            now = self._numbers(node.number for node in self._logs().values())
+            entries = crash.entries(directory.number)
+            names = [self._numbers(it[name] for name in it if _is_log(name)) for it in entries]
+            logs = Members.of(now, names)
+            content = {
+                file: Members.of(
+                    waiting_tasks(bytes(self._nodes[file].data)),
+                    {
+                        waiting_tasks(data) - {FILLER}
+                        for data in crash.contents(self._nodes[file].number, CUTS_MAX)
+                    },
+                )
+                for file in logs.most
+            }
+            self._known = len(disk.log), Logs(logs, content)
+        return self._known[1]
+
+    def depth(self, tasks: Collection[str]) -> tuple[int, int]:
+        """Return how many these tasks are, and how many of them are due."""
+        now = self._host.machine.clock
+        return len(tasks), sum((self._added[task][2] or now) <= now for task in tasks)
+
+    def opened_by(self, name: str) -> frozenset[int]:
+        descriptors = self.workers[name].fs.descriptors().values()
+        return self._numbers(description.node.number for description in descriptors)
+
+    def locked_by(self, name: str) -> frozenset[int]:
+        fs, locks = self.workers[name].fs, self._host.machine.locks
+        return self._numbers(inode for inode, it in locks.items() if fs.has(it))
+
+    def _logs(self) -> dict[str, Node]:
+        return {name: node for name, node in self._host.inodes().items() if _is_log(name)}
+
+    def _numbers(self, inodes: Iterable[int]) -> frozenset[int]:
+        numbers, logs = {node.number: file for file, node in self._nodes.items()}, set(inodes)
+        assert logs <= numbers.keys(), "a file that the specification has forgotten is still there"
+        return frozenset(numbers[inode] for inode in logs)
+
+
+def _is_log(name: str) -> bool:
+    return name.startswith(LOG) and name != FOREIGN_FILE
+
+
+def _agrees(line: bytes, tasks: Collection[str]) -> bool:
+    """Return False if a line adds a task that must be lost, or removes one that must survive."""
+    if not line.endswith(b"\n"):
+        return True
+    verb, task = log_entry(line[9:-1])
+    return verb not in ("add", "rem") or (task in tasks) == (verb == "add")

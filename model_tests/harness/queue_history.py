@@ -1,0 +1,443 @@
+"""Judges a history of the queue by the state graph of spec/queue/OneTask.tla.
+
+A history shows runs and faults, but not the steps of the store. So the judge keeps, for each task,
+every *guess* at its state that explains the history so far. Between two events, a guess may take
+any *hidden* step of the graph for which the history has given a cause: a claim needs a worker, and
+an interruption needs a fault. An event takes its own step, or drops the guesses that contradict
+it. The history is rejected when a task has no guess left.
+
+The judge does not check the order of tasks or how soon they run, and compares attempts modulo
+the `Modulus` of the model. If the disk may have kept a task twice, the judge only checks that the
+task is not lost and does not run early.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field
+from functools import cache, lru_cache
+from typing import Any, NamedTuple, assert_never
+
+from harness import events as ev
+from harness import graph
+from harness.events import Event, Rules
+from lychgate_tools.tlc.values import mapping
+
+
+class Rejected(AssertionError):
+    """The specification allows no such history. `reason` is the first sentence of the message."""
+
+    def __init__(self, reason: str, details: str = "") -> None:
+        super().__init__(f"{reason}\n{details}")
+        self.reason = reason
+
+
+class Life(NamedTuple):
+    """A life is a state of OneTask.tla, which explains the fields."""
+
+    place: str
+    due: bool
+    holdsKey: bool  # noqa: N815
+    run: str
+    attempts: int
+    crashes: int
+    alone: bool
+    interrupted: bool
+    dead: str
+
+
+class Guess(NamedTuple):
+    life: Life
+    due: float  # The task does not become due before this time.
+    worker: str | None = None  # This worker holds the claim.
+    at_risk: bool = False  # The worker has been silent or was killed during this claim.
+    run: int | None = None  # This run is under way under the claim.
+    revivals: int = 0  # The current calls of `retry_dead` have revived the task this often.
+
+
+class Causes(NamedTuple):
+    """Holds the facts from the history that decide which hidden steps a task may take at one
+    moment.
+    """
+
+    workers: frozenset[str]
+    silent: frozenset[str]
+    busy: frozenset[str]  # These workers run a task.
+    past_grace: frozenset[str]
+    times_passed: frozenset[float]
+    retries: int
+    unloadable: bool
+
+
+@dataclass(frozen=True, eq=False)
+class Model:
+    initial: Life
+    steps: dict[Life, list[tuple[str, Life]]]
+    modulus: int
+    max_crashes: int
+
+
+@cache
+def _model(rules: Rules) -> Model:
+    module, config = graph.source_of("OneTask")
+    max_crashes = max(2, rules.max_crashes)  # A task that has never crashed need not run alone.
+    for name, value in (("CrashesMax", max_crashes), ("Atomic", rules.atomic)):
+        config = re.sub(rf"{name} = \w+", f"{name} = {str(value).upper()}", config)
+    states = graph.load(module, config)
+    records: list[Any] = [mapping(states.value(it, "life")) for it in range(len(states.states))]
+    lives = [Life(**record) for record in records]
+    steps = {
+        life: [(action, lives[target]) for action, target in edges]
+        for life, edges in zip(lives, states.edges, strict=True)
+    }
+    modulus = 1 + max(life.attempts for life in lives)
+    return Model(lives[states.initial[0]], steps, modulus, max_crashes)
+
+
+def _hidden_steps(model: Model, guess: Guess, causes: Causes) -> Iterator[Guess]:
+    for action, life in model.steps[guess.life]:
+        unclaimed = Guess(life, guess.due, revivals=guess.revivals)
+        match action:
+            case "Claim":
+                for worker in causes.workers:
+                    yield unclaimed._replace(worker=worker, at_risk=worker in causes.silent)
+            case "Put" | "Forget" | "Postpone" | "GiveBack" | "CountCrash" | "MoveDead":
+                yield unclaimed
+            case "BecomeDue" if guess.due in causes.times_passed:
+                yield unclaimed._replace(due=-math.inf)
+            case "BreakClaim" if guess.at_risk:
+                yield unclaimed._replace(due=-math.inf)
+            case "Abandon" if guess.worker in causes.past_grace:
+                yield unclaimed._replace(due=-math.inf)
+            case "Revive" if guess.revivals < causes.retries:
+                yield unclaimed._replace(revivals=guess.revivals + 1)
+            case "MarkAlone" if guess.worker in causes.workers - causes.busy:
+                yield guess._replace(life=life)
+            case "MoveUnloadable" if causes.unloadable:
+                yield unclaimed
+            case "AddUnloadable" if causes.unloadable:
+                yield guess._replace(life=life)
+            case "AddDead":
+                yield guess._replace(life=life)
+
+
+@lru_cache(maxsize=4096)
+def _after_hidden_steps(model: Model, first: frozenset[Guess], causes: Causes) -> frozenset[Guess]:
+    found, todo = set(first), list(first)
+    while todo:
+        new = set(_hidden_steps(model, todo.pop(), causes)) - found
+        found |= new
+        todo += new
+    return frozenset(found)
+
+
+@dataclass
+class Task:
+    call: ev.Enqueuing
+    guesses: frozenset[Guess]
+    began_at: int  # These two are positions in the history.
+    added_at: float = math.inf
+    retries_begun: int = 0  # These two count the calls of `retry_dead` that overlap.
+    retries_ended: int = 0
+    was_dead: bool = False  # The task was certainly dead when the first of those calls began.
+    may_repeat: bool = False  # The guesses no longer apply, and the next field replaces them.
+    must_run: bool = False  # No run has succeeded since the task was acknowledged.
+    successes: int = 0
+    successes_before_retry: int = 0
+    closed_under: tuple[frozenset[Guess], Causes] | None = field(default=None, repr=False)
+
+
+def judge(history: Sequence[Event], rules: Rules = Rules()) -> None:
+    """Raise Rejected unless the specification allows the history, which may be unfinished."""
+    Judge(history, rules).judge()
+
+
+class Judge:
+    def __init__(self, history: Sequence[Event], rules: Rules) -> None:
+        self._history = history
+        self._rules = rules
+        self._model = _model(rules)
+        self._suppressors = {
+            it.task: it.suppressed_by for it in history if isinstance(it, ev.Enqueued)
+        }
+        self._position = 0
+        self._now = self._latest = 0.0
+        self._tasks: dict[str, Task] = {}
+        self._runs: dict[int, ev.Began] = {}
+        self._under_way: set[int] = set()
+        self._workers: set[str] = set()
+        self._silent: set[str] = set()
+        self._grace_ends: dict[str, float] = {}
+
+    def judge(self) -> None:
+        for position, event in enumerate(self._history):
+            self._position = position
+            self._take_hidden_steps()
+            self._take(event)
+
+    def _take_hidden_steps(self) -> None:
+        shared = (
+            frozenset(self._workers),
+            frozenset(self._silent),
+            frozenset(self._runs[run].worker for run in self._under_way),
+            frozenset(it for it, end in self._grace_ends.items() if end <= self._now),
+        )
+        for task in self._tasks.values():
+            if task.guesses and not task.may_repeat:
+                passed = frozenset(it.due for it in task.guesses if it.due <= self._now)
+                causes = Causes(
+                    *shared, passed | {-math.inf}, task.retries_begun, task.call.unloadable
+                )
+                if task.closed_under != (task.guesses, causes):
+                    task.guesses = _after_hidden_steps(self._model, task.guesses, causes)
+                    task.closed_under = task.guesses, causes
+
+    def _take(self, event: Event) -> None:
+        match event:
+            case ev.Time(now):
+                if now < self._now:  # A delay counts from the moment at which it is stored.
+                    jump = self._now - now
+                    self._change(
+                        lambda it: it._replace(due=it.due - jump),
+                        lambda it: it.life.run == "failed",
+                    )
+                self._now, self._latest = now, max(now, self._latest)
+            case ev.Enqueuing():
+                self._enqueuing(event)
+            case ev.Enqueued(name, None):
+                self._added(self._tasks[name])
+            case ev.Enqueued(name, suppressor):
+                self._not_added(self._tasks[name])
+                reason = f"has suppressed {name}, although it was not stored"
+                self._keep(self._task(suppressor), lambda it: it.life.place != "new", reason)
+            case ev.NotEnqueued(name):
+                self._not_added(self._tasks[name])
+            case ev.Began():
+                self._began(event)
+            case ev.Ended():
+                self._ended(event)
+            case ev.Started(worker):
+                self._workers.add(worker)
+            case ev.Stopping(worker, grace):
+                end = self._now + grace if grace else -math.inf
+                self._grace_ends[worker] = min(end, self._grace_ends.get(worker, end))
+            case ev.Stopped(worker):
+                self._workers.discard(worker)
+                reason = f"is still claimed by {worker}, which has stopped without a fault"
+                for task in self._tasks.values():
+                    self._keep(task, lambda it: it.worker != worker or it.at_risk, reason)
+            case ev.Killed(worker):
+                self._workers.discard(worker)
+                self._put_at_risk(worker)
+            case ev.Silent(worker):
+                self._silent.add(worker)
+                self._put_at_risk(worker)
+            case ev.Heard(worker):
+                self._silent.discard(worker)
+            case ev.MayRepeat(names):
+                for name in self._tasks if names is None else names:
+                    self._tasks[name].may_repeat = True
+            case ev.Retrying(name):
+                self._retrying(self._tasks[name])
+            case ev.Retried(name, result):
+                self._retried(self._tasks[name], result)
+            case ev.Seen():
+                for name in {*event.dead, *(event.stored or ())}:
+                    self._task(name)
+                for task in self._tasks.values():
+                    self._seen(task, event)
+            case ev.Drained():
+                for task in self._tasks.values():
+                    self._keep(
+                        task, self._is_at_rest, "is lost or stuck: it should have run by now"
+                    )
+            case _:
+                assert_never(event)
+
+    def _enqueuing(self, call: ev.Enqueuing) -> None:
+        guess = Guess(self._model.initial, -math.inf if call.due is None else call.due)
+        self._tasks[call.task] = Task(call, frozenset({guess}), self._position)
+        if holder := self._tasks.get(self._suppressors.get(call.task) or ""):
+            reason = f"suppresses {call.task}, although it does not hold that key"
+            if call.key is None or holder.call.key != call.key:
+                raise self._rejection(holder, reason)
+            self._keep(holder, lambda it: it.life.place == "new" or it.life.holdsKey, reason)
+
+    def _added(self, task: Task) -> None:
+        self._keep(task, lambda it: it.life.place != "new", "was acknowledged, but is not stored")
+        task.must_run = not task.successes
+        reason = f"still holds its key, so {task.call.task} should have been suppressed"
+        for other in self._tasks.values() if task.call.key is not None else ():
+            if other.call.key != task.call.key or other.added_at == math.inf:
+                continue
+            # If the two calls overlap, either of the tasks may have been the first.
+            if other.added_at < task.began_at or all(it.life.holdsKey for it in task.guesses):
+                self._keep(other, lambda it: not it.life.holdsKey, reason)
+        task.added_at = self._position
+
+    def _not_added(self, task: Task) -> None:
+        self._keep(task, lambda it: it.life.place == "new", "was not added, but it has run")
+        task.guesses, task.may_repeat = frozenset(), False
+
+    def _began(self, run: ev.Began) -> None:
+        task = self._task(run.task)
+        self._runs[run.run] = run
+        self._under_way.add(run.run)
+        if task.may_repeat:
+            if task.call.due is not None and self._latest < task.call.due:
+                raise self._rejection(task, "runs before it is due")
+            return
+        if not task.guesses:
+            raise self._rejection(task, "runs, although it was not added")
+        self._keep(task, lambda it: it.life.place != "gone", "runs again without a cause")
+        self._keep(
+            task, lambda it: it.life.due and it.life.run != "failed", "runs before it is due"
+        )
+        self._keep(
+            task,
+            lambda it: it.worker == run.worker and it.life.run == "none",
+            f"runs without a claim of {run.worker}",
+        )
+        self._keep(
+            task,
+            lambda it: (it.life.attempts + 1 - run.attempt) % self._model.modulus == 0,
+            f"cannot be at attempt {run.attempt}",
+        )
+        if run.crashes is not None:
+            crashes = min(run.crashes, self._model.max_crashes - 1)  # OneTask counts no further.
+            reason = f"cannot have crashed {run.crashes} times in a row"
+            self._keep(task, lambda it: it.life.crashes == crashes, reason)
+        self._keep(
+            task,
+            lambda it: bool(self._step(it, "BeginRun")),
+            "runs although its crash was not counted, or it is a suspect and is not alone",
+        )
+        task.guesses = frozenset(
+            it._replace(life=life, run=run.run)
+            for it in task.guesses
+            for life in self._step(it, "BeginRun")
+        )
+        for other in self._tasks.values():
+            if other is not task:
+                reason = f"must run alone, but {run.task} begins next to it"
+                self._keep(other, lambda it: it.worker != run.worker or not it.life.alone, reason)
+
+    def _ended(self, end: ev.Ended) -> None:
+        run = self._runs[end.run]
+        task = self._tasks[run.task]
+        self._under_way.discard(end.run)
+        action, due = "RunSucceeds", -math.inf
+        if not end.failed:
+            task.must_run, task.successes = False, task.successes + 1
+        elif end.retry_in is None or run.attempt > task.call.max_retries:
+            action = "RunFailsLast"
+        else:
+            action, due = "RunFails", self._now + end.retry_in if end.retry_in else -math.inf
+        task.guesses = frozenset(
+            it._replace(life=self._step(it, action)[0], due=due, run=None)
+            if it.run == end.run
+            else it
+            for it in task.guesses
+        )
+
+    def _retrying(self, task: Task) -> None:
+        if not task.retries_begun:
+            task.was_dead = all(it.life.dead != "no" for it in task.guesses)
+            task.successes_before_retry = task.successes
+        task.retries_begun += 1
+        # A disk gets two copies from two callers, or if the task has not left the log yet.
+        is_in_both = any(
+            it.life.dead == "early" and (it.at_risk or it.life.run != "exhausted")
+            for it in task.guesses
+        )
+        if not self._rules.atomic and (task.retries_begun > 1 or is_in_both):
+            task.may_repeat |= any(it.life.dead != "no" for it in task.guesses)
+
+    def _retried(self, task: Task, result: str) -> None:
+        if result == "retried":
+            task.must_run = task.successes == task.successes_before_retry
+            self._keep(task, lambda it: it.revivals > 0, "was retried, although it was not dead")
+        elif result == "not dead" and task.was_dead:
+            self._keep(task, lambda it: it.revivals > 0 and task.retries_begun > 1, "is dead")
+        elif result == "unknown" and not self._rules.atomic:
+            task.may_repeat = True
+        task.retries_ended += 1
+        if task.retries_ended == task.retries_begun:
+            task.retries_begun = task.retries_ended = 0
+            task.guesses = frozenset(it._replace(revivals=0) for it in task.guesses)
+
+    def _seen(self, task: Task, seen: ev.Seen) -> None:
+        name = task.call.task
+        is_stored = None if seen.stored is None else name in seen.stored
+        if task.may_repeat:
+            if task.must_run and is_stored is False and name not in seen.dead:
+                raise self._rejection(task, "is lost")
+            return
+        if not task.guesses and (is_stored or name in seen.dead):
+            raise self._rejection(task, "is stored, although it was not added")
+        if name in seen.dead:
+            self._keep(task, lambda it: it.life.dead != "no", "is dead without a cause")
+            attempts = seen.dead[name] % self._model.modulus
+            self._keep(
+                task,
+                lambda it: it.life.dead == "early" or it.life.attempts == attempts,
+                f"cannot have died after {seen.dead[name]} attempts",
+            )
+        else:
+            self._keep(task, lambda it: it.life.dead == "no", "is missing from the dead tasks")
+        if is_stored is not None:
+            reason = "should have left the store" if is_stored else "is lost"
+            self._keep(task, lambda it: (it.life.place not in ("new", "gone")) == is_stored, reason)
+
+    def _is_at_rest(self, guess: Guess) -> bool:
+        if guess.life.place == "waiting":
+            return not guess.life.due and self._now < guess.due
+        return guess.life.place != "claimed"
+
+    def _step(self, guess: Guess, action: str) -> list[Life]:
+        return [life for name, life in self._model.steps[guess.life] if name == action]
+
+    def _put_at_risk(self, worker: str) -> None:
+        self._change(lambda it: it._replace(at_risk=True), lambda it: it.worker == worker)
+
+    def _change(self, change: Callable[[Guess], Guess], where: Callable[[Guess], bool]) -> None:
+        for task in self._tasks.values():
+            task.guesses = frozenset(change(it) if where(it) else it for it in task.guesses)
+
+    def _keep(self, task: Task, fits: Callable[[Guess], bool], reason: str) -> None:
+        """Drop the guesses that do not fit. Reject the history if these were the last ones."""
+        fitting = frozenset(filter(fits, task.guesses))
+        if task.may_repeat or len(fitting) == len(task.guesses):
+            return
+        if not fitting:
+            raise self._rejection(task, reason)
+        task.guesses = fitting
+
+    def _task(self, name: str | None) -> Task:
+        if name not in self._tasks:
+            raise Rejected(f"Task {name} appears in event {self._position}, before any enqueue.")
+        return self._tasks[name]
+
+    def _rejection(self, task: Task, reason: str) -> Rejected:
+        name = task.call.task
+        lines = ["These events concern it, and the specification does not allow the last one:"]
+        now = 0.0
+        for position, event in enumerate(self._history[: self._position + 1]):
+            subject = self._runs[event.run] if isinstance(event, ev.Ended) else event
+            if isinstance(event, ev.Time):
+                now = event.now
+            elif getattr(subject, "task", name) == name or position == self._position:
+                lines.append(f"  {position:5}  at {now:.3f}  {str(event)[:200]}")
+        states = sorted({_describe(it) for it in task.guesses})
+        lines.append(f"The task could be in these states (at most 12 of {len(states)} are shown):")
+        return Rejected(f"Task {name} {reason}.", "\n".join(lines + states[:12]))
+
+
+def _describe(guess: Guess) -> str:
+    life = guess.life
+    flags = [name for name, value in life._asdict().items() if value is True]
+    place = life.place if guess.worker is None else f"claimed by {guess.worker} (run: {life.run})"
+    counts = f"{life.attempts} attempts, {life.crashes} crashes, dead: {life.dead}"
+    return "  " + ", ".join([place, counts, *flags])

@@ -1,0 +1,254 @@
+"""A *twin* is a Hypothesis machine that has one rule for each action of a TLA+ module.
+
+TLC's state graph says which steps are allowed, and which state follows. A rule takes the same step
+in the real code, and invariants compare the code with `self.state`. Nothing here or in a twin
+models a protocol again.
+
+    class Counter(SpecMachine):
+        sets = {"worker": "Workers"}  # the TLA+ set of each parameter of a rule
+
+        def set_up(self) -> None:
+            self.counter = RealCounter(buffer_bytes=self.draw(1, 4096))
+
+        @action
+        def count_up(self, worker: str) -> None: ...  # follows the edges of CountUp(w)
+
+        @invariant()
+        def matches_the_specification(self) -> None:
+            assert self.counter.value() == self.state["count"]
+
+A specification leaves out what must not matter, such as the size of a record. A twin draws such
+details from `self.random`. `walk.py` runs a twin.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack
+from dataclasses import dataclass
+from functools import cache, wraps
+from inspect import getmembers, signature
+from random import Random
+from typing import Any, ClassVar, cast
+
+from hypothesis import reject, stateful
+from hypothesis import strategies as st
+
+from harness import graph
+from lychgate_tools.tlc import cfg
+from lychgate_tools.tlc.values import parse
+
+Rule = Callable[..., None]
+
+THEN = "then"
+"""A rule has this last parameter if its action can lead to several states. It numbers one."""
+
+
+@dataclass(frozen=True, eq=False)
+class Edge:
+    """A step of the specification, which prints as the call of its rule."""
+
+    rule: str
+    arguments: Mapping[str, Any]
+    target: int
+
+    def __repr__(self) -> str:
+        arguments = ", ".join(f"{name}={value!r}" for name, value in self.arguments.items())
+        return f"{self.rule}({arguments})"
+
+    def _repr_pretty_(self, printer: Any, cycle: bool) -> None:
+        printer.text(repr(self))
+
+
+class Model:
+    """The state graph of a TLC model, with its edges as calls of the rules of one twin."""
+
+    def __init__(self, machine: type[SpecMachine], name: str) -> None:
+        self.name = name
+        rules = getmembers(machine, lambda it: hasattr(it, "parameters"))
+        self._parameters: dict[str, list[str]] = {rule: it.parameters for rule, it in rules}
+        self.rules = list(self._parameters)
+        signatures = {
+            action_of(rule): [machine.sets[it] for it in parameters if it != THEN]
+            for rule, parameters in self._parameters.items()
+        }
+        module, self._config = graph.source_of(name)
+        self.graph = graph.load(module, self._config, signatures)
+        [self.initial] = self.graph.initial
+        self._call = cache(self._parse)
+        self._constants: dict[str, Any] = {}
+        self.edges = [[self._edge(*it) for it in out] for out in self.graph.edges]
+        """These are the steps that each state allows, including those that change nothing."""
+        self._reached_by: dict[int, tuple[int, Edge]] = {}
+        self.states = [self.initial]
+        """The states are listed in the order of their distance from the initial one."""
+        self.states_by_rule: dict[str, list[int]] = {}
+        for state in self.states:
+            for rule in dict.fromkeys(edge.rule for edge in self.edges[state]):
+                self.states_by_rule.setdefault(rule, []).append(state)
+            for edge in self.edges[state]:
+                if edge.target != self.initial and edge.target not in self._reached_by:
+                    self._reached_by[edge.target] = state, edge
+                    self.states.append(edge.target)
+
+    def constant(self, name: str) -> Any:
+        """Return the value that the model's configuration gives to a constant."""
+        if name not in self._constants:
+            self._constants[name] = parse(cfg.constant(self._config, name))
+        return self._constants[name]
+
+    def allowed(self, state: int, rule: str) -> list[Edge]:
+        """Return the steps that the specification allows for a rule in a state."""
+        return [edge for edge in self.edges[state] if edge.rule == rule]
+
+    def way_to(self, state: int) -> list[Edge]:
+        """Return a shortest way from the initial state."""
+        way = []
+        while state != self.initial:
+            state, edge = self._reached_by[state]
+            way.append(edge)
+        return way[::-1]
+
+    def _edge(self, label: str, target: int) -> Edge:
+        rule, given = self._call(label)
+        has_then = THEN in self._parameters[rule]
+        return Edge(rule, given | {THEN: target} if has_then else given, target)
+
+    def _parse(self, label: str) -> tuple[str, dict[str, Any]]:
+        name, arguments = label.split(" ", 1)
+        [rule] = [rule for rule in self._parameters if action_of(rule) == name]
+        values = cast(tuple[Any, ...], parse(arguments))
+        return rule, dict(zip(self._parameters[rule], values, strict=False))
+
+
+@cache
+def load(machine: type[SpecMachine], name: str) -> Model:
+    """Return the model of this name in our specification. TLC runs only if it has changed."""
+    return Model(machine, name)
+
+
+def action_of(rule: str) -> str:
+    return rule.title().replace("_", "")
+
+
+class State(Mapping[str, Any]):
+    """The values of the variables in one state, as `lychgate_tools.tlc.values` describes them."""
+
+    def __init__(self, states: graph.Graph, number: int) -> None:
+        self._graph = states
+        self.number = number
+
+    def __getitem__(self, variable: str) -> Any:
+        return self._graph.value(self.number, variable)
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._graph.variables)
+
+    def __len__(self) -> int:
+        return len(self._graph.variables)
+
+
+def action(method: Rule) -> Rule:
+    """Make a rule that follows the edges of the action with the same name, in CamelCase.
+
+    While the method runs, `self.state` is already the state after the step, and `self.before` is
+    the state before it. The arguments must decide which state follows, if need be by `THEN`.
+    """
+
+    def edges(self: SpecMachine) -> list[Edge]:
+        return self.allowed(method.__name__)
+
+    def allowed(name: str) -> st.SearchStrategy[Any]:
+        values = st.runner().map(lambda self: [edge.arguments[name] for edge in edges(self)])
+        return values.flatmap(st.sampled_from)
+
+    _, *parameters = signature(method).parameters
+    strategies: dict[str, Any] = {name: allowed(name) for name in parameters}
+
+    @wraps(method)
+    def follow_edge(self: SpecMachine, **arguments: Any) -> None:
+        fitting = [edge for edge in edges(self) if edge.arguments == arguments]
+        if not fitting:  # Each argument is allowed, but not this combination of them.
+            reject()
+        assert len(fitting) == 1, f"{method.__name__} needs a parameter that decides what follows"
+        self.taken.append(fitting[0])
+        self.before, self.state = self.state, State(self.model.graph, fitting[0].target)
+        method(self, **arguments)
+
+    vars(follow_edge)["parameters"] = parameters
+    as_rule: Callable[[Rule], Rule] = stateful.rule(**strategies)
+    return stateful.precondition(lambda self: bool(edges(self)))(as_rule(follow_edge))
+
+
+@st.composite
+def _ways(draw: st.DrawFn) -> list[Edge]:
+    """Draw an action, a state that allows it, and the way through that state and that action."""
+    # This limit seldom cuts a way short, but it lets Hypothesis shrink one to the step that fails.
+    limit = draw(st.sampled_from(range(1000)))
+    model: Model = draw(st.runner()).model
+    rule = draw(st.sampled_from(list(model.states_by_rule)))
+    state = draw(st.sampled_from(model.states_by_rule[rule]))
+    return [*model.way_to(state), draw(st.sampled_from(model.allowed(state, rule)))][:limit]
+
+
+class SpecMachine(stateful.RuleBasedStateMachine):
+    """The base of a machine whose rules are the actions of a TLA+ module."""
+
+    sets: ClassVar[Mapping[str, str]] = {}
+
+    def __init__(self, model: Model) -> None:
+        super().__init__()
+        self.model = model
+        self.before = self.state = State(model.graph, model.initial)
+        self.taken: list[Edge] = []
+        self.clean_up = ExitStack()
+
+    def set_up(self) -> None:
+        """Build the real code in the initial state, and tell `clean_up` how to end it."""
+
+    @stateful.initialize(random=st.randoms(), way=_ways())
+    def start_with(self, random: Random, way: list[Edge]) -> None:
+        """Begin deep in the graph. Random rules alone crash so often that they get nowhere."""
+        self.random = random
+        self._seed_of_checks = random.getrandbits(16)
+        self.set_up()
+        for edge in way:
+            self.take(edge)
+            self.check()
+
+    @stateful.precondition(lambda self: not self.model.edges[self.state.number])
+    @stateful.rule()
+    def rest(self) -> None:
+        """The behaviour has ended, but Hypothesis needs a rule that it can choose."""
+
+    def teardown(self) -> None:
+        self.clean_up.close()
+
+    def draw(self, least: int, most: int) -> int:
+        """Draw a size or a duration. Each order of magnitude between the bounds is as likely."""
+        bits = self.random.randint(0, (most - least).bit_length())
+        return least + self.random.randint(0, min(2**bits - 1, most - least))
+
+    def random_for_check(self) -> Random:
+        """Return random numbers for an invariant, which must not draw from `self.random`.
+
+        A replay with more invariants would otherwise get other details than the run that failed.
+        """
+        return Random(f"{self._seed_of_checks} {len(self.taken)}")
+
+    def allowed(self, rule: str) -> list[Edge]:
+        """Return the steps that the specification allows for a rule now."""
+        return self.model.allowed(self.state.number, rule)
+
+    def take(self, edge: Edge) -> None:
+        getattr(self, edge.rule)(**edge.arguments)
+
+    def check(self) -> None:
+        for invariant in _invariants(type(self)):
+            invariant(self)
+
+
+@cache
+def _invariants(machine: type) -> list[Rule]:
+    marked = getmembers(machine, lambda it: hasattr(it, stateful.INVARIANT_MARKER))
+    return [method for _, method in marked]

@@ -1,0 +1,40 @@
+"""Run the machine of derived/sql/test_sql_store.py on each database server (Q5, Q6, Q12, U13)."""
+
+from __future__ import annotations
+
+from contextlib import closing
+
+import pytest
+
+from derived.sql import test_sql_store as twin
+from harness.walk import run_examples, walk_every_edge
+from lychgate.sql.store import SqlStore
+from lychgate.store import NewTask, Receipt
+from lychgate_tools.sql_server import SqlServer
+from sql.database import do
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("model", [*twin.SMALL_MODELS, "SqlWithin"])
+def test_a_server_follows_the_model(
+    server: SqlServer, model: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Hypothesis samples the larger graphs, because a server takes some milliseconds for a step."""
+    url = server.new_schema()
+    database = twin.Database(url)
+    put_within = SqlStore.put_within
+
+    def put_after_purge(store: SqlStore, transaction: object, task: NewTask) -> Receipt:
+        # If InnoDB finds the key among its deleted rows, it also locks the neighbouring task until
+        # the application commits. The model has no such wait, and docs/databases.md names it.
+        do(url, "SET GLOBAL innodb_max_purge_lag_wait = 0")
+        return put_within(store, transaction, task)
+
+    if server.engine == "mariadb":
+        monkeypatch.setattr(SqlStore, "put_within", put_after_purge)
+    with closing(database):
+        monkeypatch.setattr(twin.SqlStore, "open_database", lambda: database)
+        if model in ("SqlKeys", "SqlWithin"):
+            walk_every_edge(twin.SqlStore, model)
+        else:
+            assert run_examples(twin.SqlStore, model, 30).taken.total() > 20
