@@ -51,7 +51,7 @@ def allowed_by_tlc(calls: Sequence[Call], length: int) -> dict[tuple[Call, ...],
     config = f"INIT Init NEXT Next CONSTANTS Calls <- Given Length = {length} INVARIANT Printed"
     with Runner(toolchain.find()) as runner:
         run = runner.run(TlcTask(modules, "MC", config, deadlock=False))
-    assert run.verdict.said == "ok", run.verdict.detail
+    assert run.verdict.summary == "ok", run.verdict.detail
     rows: list[Any] = [parse(str(parse(it))) for it in run.output.loose if it.startswith('"<<')]
     assert len(rows) == sum(len(calls) ** it for it in range(length + 1))
     return dict(rows)

@@ -177,7 +177,7 @@ def test_an_error_is_injected_once_or_from_then_on() -> None:
     fs.inject(SimulatedFault(fs.calls + 1, errno.EIO))
     with pytest.raises(OSError):
         fs.append(fd, b"x")
-    assert fs.struck == "append" and fs.append(fd, b"x") == 1
+    assert fs.faulted_call == "append" and fs.append(fd, b"x") == 1
     fs.inject(SimulatedFault(fs.calls + 1, errno.ENOSPC, keep=2, lasting=Lasting.CALL))
     assert fs.append(fd, b"yyyy") == 2
     for _ in range(2):

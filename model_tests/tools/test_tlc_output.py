@@ -39,7 +39,7 @@ def verdict(text: str, code: int = 0, stderr: str = "", temporal: str = "") -> T
 
 def test_a_pass_and_its_numbers() -> None:
     got = verdict(COMPLETED + STATS + DEPTH)
-    assert got.said == "ok"
+    assert got.summary == "ok"
     assert got.distinct == 10
 
 
@@ -72,12 +72,12 @@ def test_completed_with_an_odd_exit_code(code: int) -> None:
 
 
 def test_liveness_passes_only_when_finished() -> None:
-    assert verdict(TEMPORAL + FINISHED + COMPLETED + STATS).said == "ok"
+    assert verdict(TEMPORAL + FINISHED + COMPLETED + STATS).summary == "ok"
 
 
 def test_invariant_by_name_with_its_trace() -> None:
     got = verdict(INVARIANT + FIRST + SECOND + LEFT, 12)
-    assert got.said == "violates Low"
+    assert got.summary == "violates Low"
     assert [state.action for state in got.trace] == ["Initial predicate", "LockTry"]
     assert got.trace[1].module == "Lock"
     assert got.trace[1].values["n"] == 1
@@ -88,34 +88,34 @@ def test_violation_in_an_initial_state() -> None:
     """TLC prints the state inside the message, and the counterexample has one state."""
     text = said(2107, "Invariant Low is violated by the initial state:\n/\\ n = 9\n", 1)
     got = verdict(text, 12)
-    assert got.said == "violates Low"
+    assert got.summary == "violates Low"
     assert [state.values for state in got.trace] == [{"n": 9}]
 
 
 def test_action_property_by_name() -> None:
     text = said(2112, "Action property Shrink is violated.", 1)
-    assert verdict(text + FIRST + SECOND + LEFT, 13).said == "violates Shrink"
+    assert verdict(text + FIRST + SECOND + LEFT, 13).summary == "violates Shrink"
 
 
 def test_refinement_is_named_by_its_place_or_by_the_only_property() -> None:
     place = "line 9, col 17 to line 9, col 27 of module Abs"
     text = said(2112, f"Action property {place} is violated.", 1)
     assert verdict(text + FIRST + LEFT, 13).violated.startswith("line 9, col 17")
-    assert verdict(text + FIRST + LEFT, 13, temporal="Refines").said == "violates Refines"
+    assert verdict(text + FIRST + LEFT, 13, temporal="Refines").summary == "violates Refines"
 
 
 def test_temporal_violation_takes_the_only_property() -> None:
     text = TEMPORAL + said(2116, "Temporal properties were violated.\n", 1)
     tail = FINISHED + STATS
     stuttering = verdict(text + FIRST + SECOND + STUTTER + tail, 13, temporal="End")
-    assert (stuttering.said, stuttering.loop_to, len(stuttering.trace)) == ("violates End", 0, 2)
+    assert (stuttering.summary, stuttering.loop_to, len(stuttering.trace)) == ("violates End", 0, 2)
     lasso = verdict(text + FIRST + SECOND + BACK + tail, 13)
     assert (lasso.violated, lasso.loop_to) == ("", 2)
 
 
 def test_deadlock() -> None:
     text = said(2114, "Deadlock reached.", 1)
-    assert verdict(text + FIRST + LEFT, 11).said == "violates Deadlock"
+    assert verdict(text + FIRST + LEFT, 11).summary == "violates Deadlock"
 
 
 def test_a_violation_without_a_trace_is_an_error() -> None:
@@ -206,4 +206,4 @@ def test_a_newer_tlc_prints_the_arguments_of_an_action(arguments: str) -> None:
 )
 def test_a_message_in_an_unknown_form_is_an_error(message: str) -> None:
     got = verdict(INVARIANT + FIRST + message, 12)
-    assert got.said == "error tool" and "cannot read" in got.detail
+    assert got.summary == "error tool" and "cannot read" in got.detail

@@ -163,8 +163,8 @@ INVARIANTS OneAtATime NoLoss RemovalStays
     task = TlcTask({**own_spec().modules(), "Recorded": module}, "Recorded", config)
     with Runner(toolchain.find()) as runner:
         verdict = runner.run(task).verdict
-    assert verdict.said in ("ok", "violates Deadlock"), verdict.detail
-    return len(trace) if verdict.said == "ok" else len(verdict.trace) - 1
+    assert verdict.summary in ("ok", "violates Deadlock"), verdict.detail
+    return len(trace) if verdict.summary == "ok" else len(verdict.trace) - 1
 
 
 def test_tlc_accepts_the_trace(trace: list[Event]) -> None:

@@ -131,7 +131,7 @@ def run_tlc(task: TlcTask) -> Entry:
         verdict = runner.run(task).verdict
     if verdict.outcome != "violates":
         raise UserError(
-            f"TLC could not follow {task.root} to its end: {verdict.said} {verdict.detail}. "
+            f"TLC could not follow {task.root} to its end: {verdict.summary} {verdict.detail}. "
             "Correct the chapter's steps in tools/dev/chapters/text.",
             ExitCode.FAILED,
         )
