@@ -279,7 +279,7 @@ def test_a_reply_is_ordered_before_what_it_caused(tmp_path: Path) -> None:
     events = [*parse(first), *parse(second)]
     found = record(events, world, crash_state_of({}), ["pipe:[7]"], str(world))
     assert [type(it).__name__ for it in found.disk.log] == ["Ack", "EntryAdd"]
-    assert [(it.adapter, it.line, it.at) for it in found.spoken] == [(0, b"{", 0)]
+    assert [(it.adapter, it.line, it.at) for it in found.output_lines] == [(0, b"{", 0)]
 
 
 def test_a_sync_counts_when_it_returns_and_covers_what_came_before_it(tmp_path: Path) -> None:

@@ -172,16 +172,16 @@ def prove(
 
 
 def file_systems(
-    replay: Replayer, moments: Sequence[int], is_bad: IsBad, most: int = 200
+    replay: Replayer, moments: Sequence[int], is_bad: IsBad, limit: int = 200
 ) -> list[str]:
-    """Return the real file systems on which one of `most` states at these moments is bad."""
+    """Return the real file systems on which one of `limit` states at these moments is bad."""
     return [
         name
         for name, model in FILE_SYSTEMS.items()
-        if can_happen(Timeline(replay, model), moments, is_bad, most)
+        if can_happen(Timeline(replay, model), moments, is_bad, limit)
     ]
 
 
-def can_happen(timeline: Timeline, moments: Sequence[int], is_bad: IsBad, most: int) -> bool:
-    """Return True if one of the first `most` cuts at these moments is bad."""
-    return any(is_bad(cut) for _, cut in islice(Cuts(timeline, moments), most))
+def can_happen(timeline: Timeline, moments: Sequence[int], is_bad: IsBad, limit: int) -> bool:
+    """Return True if one of the first `limit` cuts at these moments is bad."""
+    return any(is_bad(cut) for _, cut in islice(Cuts(timeline, moments), limit))

@@ -65,8 +65,8 @@ class Coverage:
 class Listing:
     """Yields the distinct crash states of a run, as pairs of a cut and its files.
 
-    It gives at most `most` states. With `every_moment`, the first two stages are complete in any
-    case, and `most` limits only the others. Equal files count as two states if the program had
+    It gives at most `limit` states. With `every_moment`, the first two stages are complete in any
+    case, and `limit` caps only the others. Equal files count as two states if the program had
     reported more in one of them. `moments` are the log lengths to look at; by default all are.
     A cut that `is_possible` rejects is passed over, and does not count as a state.
 
@@ -77,7 +77,7 @@ class Listing:
     def __init__(
         self,
         timeline: Timeline,
-        most: int,
+        limit: int,
         moments: Sequence[int] | None = None,
         seed: int = 0,
         every_moment: bool = False,
@@ -86,7 +86,7 @@ class Listing:
     ) -> None:
         self._replay = timeline.replay
         self._cuts = Cuts(timeline, timeline.replay.moments if moments is None else moments, seed)
-        self._most, self._is_possible = most, is_possible
+        self._limit, self._is_possible = limit, is_possible
         self._free = EVERY_MOMENT if every_moment else ()
         self.coverage = Coverage()
         self.identities = Identities(self._replay, for_second_cut)
@@ -108,7 +108,7 @@ class Listing:
             if stage not in self._free:
                 given += is_new
                 repeats += not is_new and stage not in EVERY_MOMENT
-            if given > self._most or repeats > _REPEATS_MAX * self._most:
+            if given > self._limit or repeats > _REPEATS_MAX * self._limit:
                 self.coverage.stop_in(stage)
                 return
             if is_new:

@@ -103,8 +103,8 @@ class ProgramRun:
     @cached_property
     def _reports(self) -> tuple[str, ...]:
         acks = (op.what for op in self.recording.disk.log if isinstance(op, Ack))
-        spoken = self.recording.spoken
-        return tuple(_text(spoken[it[1]].line) if isinstance(it, tuple) else str(it) for it in acks)
+        output_lines = self.recording.output_lines
+        return tuple(_text(output_lines[it[1]].line) if isinstance(it, tuple) else str(it) for it in acks)
 
 
 def _text(line: bytes) -> str:
@@ -258,7 +258,7 @@ def run_function(
         try:
             action()
         finally:
-            tracer.let_go()
+            tracer.detach()
         events = read_trace(output)
     directory = inherited[0].place.directory
     recording = record(

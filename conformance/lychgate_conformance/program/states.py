@@ -23,7 +23,7 @@ from lychgate_conformance.program.checker import moved
 from lychgate_conformance.program.findings import Finding, Outcome, finding_lines, some
 from lychgate_conformance.program.record import ProgramRun, run_function
 from lychgate_conformance.program.with_checker import STATES, changes_that_matter
-from lychgate_conformance.recorder.recording import without_memory
+from lychgate_conformance.recorder.recording import without_rebuilt
 
 _log = logging.getLogger(__name__)
 
@@ -31,11 +31,11 @@ _log = logging.getLogger(__name__)
 class StateDirectories:
     """Iterates over the crash states of one run, and can explain the current one."""
 
-    def __init__(self, run: ProgramRun, model: str, after_return: bool, most: int | None) -> None:
+    def __init__(self, run: ProgramRun, model: str, after_return: bool, limit: int | None) -> None:
         self._run, self._after_return = run, after_return
         self._timeline = Timeline(run.replay, VERDICT_MODELS[model]).only(changes_that_matter(run))
         moments = run.replay.moments[-1:] if after_return else moments_of(self._timeline)
-        self._listing = Listing(self._timeline, most or STATES, moments, every_moment=most is None)
+        self._listing = Listing(self._timeline, limit or STATES, moments, every_moment=limit is None)
         self._current: Cut | None = None
         self._places = self._write_each()
 
@@ -57,7 +57,7 @@ class StateDirectories:
                 if digest not in seen:
                     seen.add(digest)
                     self._current, place = cut, base / str(len(seen))
-                    files = without_memory(self._run.replay.files_of(tree))
+                    files = without_rebuilt(self._run.replay.files_of(tree))
                     moved(files, self._run.files, place).write_to(place)
                     yield place
                     shutil.rmtree(place, ignore_errors=True)
@@ -66,7 +66,7 @@ class StateDirectories:
             shutil.rmtree(base, ignore_errors=True)
         coverage = self._listing.coverage
         if not coverage.every_moment:
-            text = "crash_states has not shown every moment of the run: raise `most`, or omit it"
+            text = "crash_states has not shown every moment of the run: raise `limit`, or omit it"
             warnings.warn(text, RuntimeWarning, stacklevel=3)
         elif coverage.sampled:
             _log.warning("crash_states has shown every moment, and a sample of the %s", coverage)
@@ -99,7 +99,7 @@ def crash_states(
     files: str | Path = ".",
     *,
     after_return: bool = False,
-    most: int | None = None,
+    limit: int | None = None,
     model: str = "portable",
     ignore: Sequence[str] = (),
 ) -> StateDirectories:
@@ -107,7 +107,7 @@ def crash_states(
 
     Each state is a directory, which lasts until the next one is asked for. The states cover every
     moment of the run, followed by up to 1,000 others, and a log message says if those were
-    sampled. `most` limits all states together, and a RuntimeWarning says if that left a moment
+    sampled. `limit` caps all states together, and a RuntimeWarning says if that left a moment
     out. With `after_return`, power is cut only after `action` has returned. `model` and `ignore`
     are those of `lychgate crash`.
 
@@ -123,4 +123,4 @@ def crash_states(
         raise NotTested(f"the function changed no file in {run.files}")
     if elsewhere := [it for it in run.recording.elsewhere if not run.is_ignored(it)]:
         _log.warning("the crash states leave out %s, outside %s", some(elsewhere), run.files)
-    return StateDirectories(run, model, after_return, most)
+    return StateDirectories(run, model, after_return, limit)

@@ -23,7 +23,7 @@ from lychgate_conformance.program.checker import CommandChecker, Question
 from lychgate_conformance.program.findings import CrashVerdict, Finding, Outcome, short, some
 from lychgate_conformance.program.record import ProgramRun
 from lychgate_conformance.program.rule import changed_files
-from lychgate_conformance.recorder.recording import without_memory
+from lychgate_conformance.recorder.recording import without_rebuilt
 
 STATES = 1000
 """By default, a checker sees the basic states of every moment, and this many other states."""
@@ -38,10 +38,10 @@ def judge_by(
     checker: CommandChecker,
     run: ProgramRun,
     model: Model = PORTABLE,
-    most: int | None = None,
+    limit: int | None = None,
     progress: Callable[[int], object] = int,
 ) -> CrashVerdict:
-    """Show the crash states of a run to a checker: at most `most` of them, if that is given.
+    """Show the crash states of a run to a checker: at most `limit` of them, if that is given.
 
     Raises NotTested if the checker cannot tell a bad state from a good one.
     """
@@ -51,7 +51,7 @@ def judge_by(
         verdict.states += 1
         progress(verdict.states)
 
-    checked = _Checked(checker, run, model, most, count)
+    checked = _Checked(checker, run, model, limit, count)
     if not checked.paths:
         verdict.not_judged.append(f"The program changed no file in {run.files}.")
         return verdict.complete(run)
@@ -97,11 +97,11 @@ class _Checked:
         checker: CommandChecker,
         run: ProgramRun,
         model: Model,
-        most: int | None,
+        limit: int | None,
         count: Callable[[], None],
     ) -> None:
         self.checker, self.run, self.count = checker, run, count
-        self._most = most
+        self._limit = limit
         self.paths = [it.path for it in changed_files(run.replay) if not run.is_ignored(it.path)]
         self._changes = changes_that_matter(run)
         self._timeline = Timeline(run.replay, model).only(self._changes)
@@ -110,7 +110,7 @@ class _Checked:
         self._bad: list[Cut] = []
 
     def question(self, cut: Cut) -> Question:
-        return Question(without_memory(self.run.replay.files(cut)), self.run.reports(cut.at))
+        return Question(without_rebuilt(self.run.replay.files(cut)), self.run.reports(cut.at))
 
     def _identity(self, cut: Cut) -> tuple[int, bytes]:
         replay = self.run.replay
@@ -125,7 +125,7 @@ class _Checked:
 
     def _listing(self, timeline: Timeline) -> Listing:
         moments = sorted({*moments_of(timeline), *self.run.replay.reports})
-        listing = Listing(timeline, self._most or STATES, moments, every_moment=self._most is None)
+        listing = Listing(timeline, self._limit or STATES, moments, every_moment=self._limit is None)
         listing.identities = self._identities
         return listing
 
@@ -138,7 +138,7 @@ class _Checked:
                 if identity in self._problems:
                     known.append((cut, self._problems[identity]))
                 else:
-                    files = without_memory(self.run.replay.files_of(tree))
+                    files = without_rebuilt(self.run.replay.files_of(tree))
                     yield (cut, identity), Question(files, self.run.reports(cut.at))
 
         for (cut, identity), problem in self.checker.answers(new_questions()):
