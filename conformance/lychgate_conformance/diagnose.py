@@ -117,16 +117,16 @@ def _fix(bad: BadState, most: int, options: Options) -> SuggestedFix | None:
     A bad state has that cause if it becomes good when it keeps the changes that the cause is about.
     Any other bad state belongs to another bug, which has no say in this fix.
     """
-    crashes, blamed = bad.crashes, bad.habit
+    crashes, blamed = bad.crashes, bad.pattern
     if blamed is None:
         return None
-    habits = {
-        habit
-        for habit in map(crashes.habit, crashes.replay.changes)
-        if habit.trigger is blamed.trigger
-        and (habit.operation == blamed.operation or habit.file == blamed.file)
+    patterns = {
+        pattern
+        for pattern in map(crashes.pattern_of, crashes.replay.changes)
+        if pattern.trigger is blamed.trigger
+        and (pattern.operation == blamed.operation or pattern.file == blamed.file)
     }
-    without_cause = crashes.assuming(crashes.timeline, habits)
+    without_cause = crashes.assuming(crashes.timeline, patterns)
 
     def has_cause(cut: Cut) -> bool:
         return crashes.is_bad(cut) and not crashes.is_bad(within(without_cause, cut, cut.at))
@@ -154,9 +154,11 @@ def _earliest(bad: BadState, sync: MissingSync) -> MissingSync:
     crashes, replay = bad.crashes, bad.crashes.replay
     earlier = reversed(range(replay.issued(sync.at)))
     last = next(number for number in earlier if sync_for(replay.changes[number], sync.at) == sync)
-    maker = crashes.maker(replay.changes[last].index)
-    may_leave_call = sync.scope is Scope.DIR and maker.method == bad.operation and not maker.struck
-    if maker is crashes.maker(sync.at) or may_leave_call:
+    maker = crashes.enclosing_call(replay.changes[last].index)
+    may_leave_call = (
+        sync.scope is Scope.DIR and maker.method == bad.operation and not maker.is_faulted
+    )
+    if maker is crashes.enclosing_call(sync.at) or may_leave_call:
         return replace(sync, at=replay.end_of(last))
     return sync
 
@@ -167,18 +169,18 @@ def _steps(crashes: Crashes, syncs: list[MissingSync]) -> tuple[str, ...]:
     steps: dict[object, str] = {}
     in_call: Counter[object] = Counter()
     for sync in syncs:
-        call, previous = crashes.maker(sync.at), log[sync.at - 1]
+        call, previous = crashes.enclosing_call(sync.at), log[sync.at - 1]
         text = f"fsync {crashes.file_text(sync)}"
-        habit = None
-        if isinstance(previous, Change) and crashes.maker(previous.index) is call:
-            habit = crashes.habit(previous)
+        pattern = None
+        if isinstance(previous, Change) and crashes.enclosing_call(previous.index) is call:
+            pattern = crashes.pattern_of(previous)
             text += f" right after {crashes.call_text(previous.index)},"
         if isinstance(log[sync.at], Ack):
             text += f" before {call.method} returns"
         else:
             text += f" before {call.method} calls {crashes.call_text(sync.at)}"
         role = crashes.run.roles.of(crashes.replay.path_of(sync.inode, sync.at), call.method)
-        place = call.method, role, habit
+        place = call.method, role, pattern
         in_call[call.begun, place] += 1
         steps.setdefault((place, in_call[call.begun, place]), text)
     return tuple(dict.fromkeys(steps.values()))

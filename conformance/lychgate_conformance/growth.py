@@ -51,7 +51,7 @@ class Step(NamedTuple):
     """One call of a workload, with the totals up to its end."""
 
     workload: str
-    word: Operation
+    operation: Operation
     method: str
     shape: Shape
     calls: int
@@ -126,7 +126,7 @@ def _run_workload(
     watched = Scenario(workload.before, (Operation(1, FILL, name),), options=workload.options)
     with running(backend, watched) as runner:
         runner.do(workload.before)
-        for count, word in enumerate(workload.words(), 1):
+        for count, word in enumerate(workload.operations(), 1):
             system_calls, moved_bytes = runner.watch(word)
             call = runner.run.history[-1]
             if call.code and (call.code != "unsupported" or call.method in workload.needs):
@@ -192,13 +192,13 @@ def _scenario(
 
     before = (*workload.before, Operation(1, FILL, rare.workload, rare.calls - 1))
     resume_at = rare.calls + _CALLS_BEFORE_RESTART
-    after = (*(step.word for step in steps[rare.calls : resume_at]), *workload.after)
+    after = (*(step.operation for step in steps[rare.calls : resume_at]), *workload.after)
     if len(later) == 2 and later[0].cost - rare.cost <= _NEAR:
         second, third = (step.calls for step in later)
         soon = resume_at + (second - rare.calls) * 2 // 5
         end = second + (third - second) * 4 // 5
         after += (fill(resume_at, soon), *workload.after, fill(soon, end))
-    return Scenario(before, (rare.word,), after, workload.options)
+    return Scenario(before, (rare.operation,), after, workload.options)
 
 
 def _sample(found: Sequence[RareCall], samples: int) -> list[RareCall]:
@@ -225,5 +225,5 @@ def _happens_again(backend: BackendUnderTest, rare: RareCall) -> bool:
     system_calls: list[SystemCall] = []
     with running(backend, rare.scenario) as runner:
         runner.do(rare.scenario.before)
-        system_calls, _ = runner.watch(rare.step.word)
+        system_calls, _ = runner.watch(rare.step.operation)
     return _shape(system_calls) == rare.step.shape

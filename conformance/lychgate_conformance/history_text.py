@@ -22,7 +22,7 @@ _OUTCOMES = {
 }
 
 
-def told(run: Run, last: Call | None = None) -> list[str]:
+def history_lines(run: Run, last: Call | None = None) -> list[str]:
     """Return the last lines of a run, up to the end of the call `last`."""
     lines = list(_lines(run, [it for it in run.history if last is None or it.begun <= last.ended]))
     if len(lines) <= _LINES_MAX:
@@ -33,15 +33,15 @@ def told(run: Run, last: Call | None = None) -> list[str]:
 def _lines(run: Run, calls: Sequence[Call]) -> Iterator[str]:
     for call in calls:
         if call.code != "unsupported":
-            yield f"{call.word}{_reply(call)}"
+            yield f"{call.operation}{_reply(call)}"
         yield from (f"  {fault_text(hit)}" for hit in run.injected if hit.call is call)
 
 
 def fault_text(hit: InjectedFault) -> str:
     """Say what a fault has done."""
-    others = " ".join(map(str, hit.fault.meanwhile))
+    others = " ".join(map(str, hit.fault.concurrent_operations))
     pause = f"waits while others begin {others}, and then " if others else ""
-    return f"{hit.system_call} {pause}{_OUTCOMES[hit.fault.then]}"
+    return f"{hit.system_call} {pause}{_OUTCOMES[hit.fault.kind]}"
 
 
 def _reply(call: Call) -> str:

@@ -73,12 +73,14 @@ class FaultKind(enum.StrEnum):
 class Fault:
     """Worker 1 is held before its system call number `at`, while other workers do `meanwhile`."""
 
-    at: int
-    then: FaultKind
-    meanwhile: Operations = ()
+    system_call_number: int
+    kind: FaultKind
+    concurrent_operations: Operations = ()
 
     def __str__(self) -> str:
-        return f"@{self.at}:{self.then}" + (f"({_text(self.meanwhile)})" if self.meanwhile else "")
+        return f"@{self.system_call_number}:{self.kind}" + (
+            f"({_text(self.concurrent_operations)})" if self.concurrent_operations else ""
+        )
 
 
 @dataclass(frozen=True)
@@ -105,7 +107,7 @@ class Workload:
     """An endless series of calls by worker 1, which makes a store grow until it compacts."""
 
     before: Operations
-    words: Callable[[], Iterator[Operation]]
+    operations: Callable[[], Iterator[Operation]]
     after: Operations
     """These follow an interrupted compaction. They restart the store, read it, and change it."""
     needs: frozenset[str]
@@ -117,7 +119,7 @@ def _text(items: tuple[object, ...]) -> str:
     return " ".join(map(str, items))
 
 
-def words(text: str) -> Operations:
+def parse_operations(text: str) -> Operations:
     """Parse words that are separated by spaces. Raise ValueError for anything else."""
     return tuple(map(_word, text.split()))
 
@@ -139,10 +141,12 @@ def scenario(text: str) -> Scenario:
     before, during, after = parts
     options = {name: json.loads(value) for name, value in _OPTION.findall(before)}
     faults = tuple(
-        Fault(int(at), FaultKind(then), words(meanwhile))
+        Fault(int(at), FaultKind(then), parse_operations(meanwhile))
         for at, then, meanwhile in _FAULT.findall(during)
     )
-    if any(word.worker == 1 for fault in faults for word in fault.meanwhile):
+    if any(word.worker == 1 for fault in faults for word in fault.concurrent_operations):
         raise ValueError("worker 1 is held during a fault, so only other workers can act")
     before, during = _OPTION.sub("", before), _FAULT.sub("", during)
-    return Scenario(words(before), words(during), words(after), options, faults)
+    return Scenario(
+        parse_operations(before), parse_operations(during), parse_operations(after), options, faults
+    )

@@ -98,20 +98,24 @@ class BackendUnderTest:
         if self.capabilities.fork_safe and isinstance(target.program, str) and not target.server:
             self._program = resolve(target.program)
 
-    def worker(self, gated: bool = False, boot: int = 0) -> Worker:
+    def worker(self, with_injector: bool = False, boot: int = 0) -> Worker:
         """Return a worker that has no store open.
 
         The oldest comes first, as in a run with new processes. A store may sort its files by
         process id, and a finding must repeat by itself.
         """
-        idle = self._idle[gated, boot]
+        idle = self._idle[with_injector, boot]
         idle.sort(key=lambda it: -it.pid)
-        return idle.pop() if idle else Worker(self._program, gated, boot, self.target.call_limit_s)
+        return (
+            idle.pop()
+            if idle
+            else Worker(self._program, with_injector, boot, self.target.call_limit_s)
+        )
 
     def release(self, worker: Worker, boot: int) -> None:
         """Take back a worker that has closed its store."""
         if worker.opens < _OPENS_MAX:
-            self._idle[worker.gate is not None, boot].append(worker)
+            self._idle[worker.injector_fd is not None, boot].append(worker)
         else:
             self.retire(worker)
 

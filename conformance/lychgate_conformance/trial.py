@@ -12,13 +12,13 @@ from dataclasses import dataclass, field, replace
 from lychgate_conformance.crashes import BadState, Crashes, MissingSyncPattern, violation_of
 from lychgate_conformance.errors import AdapterError
 from lychgate_conformance.finding import Cause, Finding, Kind, Trigger
-from lychgate_conformance.history_text import fault_text, told
+from lychgate_conformance.history_text import fault_text, history_lines
 from lychgate_conformance.linearizability import States, Violation
 from lychgate_conformance.options import Options
 from lychgate_conformance.powercut.micro_ops import DataOp
 from lychgate_conformance.powercut.models import MODELS, VERDICT_MODELS
 from lychgate_conformance.powercut.replay import Cut
-from lychgate_conformance.runner import Run, play
+from lychgate_conformance.runner import Run, run_scenario
 from lychgate_conformance.scenario import FaultKind, Operation, Operations, Scenario
 from lychgate_conformance.target import BackendUnderTest
 
@@ -45,8 +45,8 @@ class Trial:
 
 def kind_of(scenario: Scenario) -> Kind:
     """Return the kind of interruption that a scenario contains."""
-    thens = {it.then for it in scenario.faults}
-    if any(it.meanwhile for it in scenario.faults):
+    thens = {it.kind for it in scenario.faults}
+    if any(it.concurrent_operations for it in scenario.faults):
         return Kind.PAUSE
     if FaultKind.KILL in thens or (not thens and scenario != without_kills(scenario)):
         return Kind.KILL
@@ -71,7 +71,7 @@ def try_history(
     backend: BackendUnderTest, name: str, scenario: Scenario, records: bool = False
 ) -> Trial:
     """Play a scenario, and judge its history."""
-    run = play(backend, scenario, records=records)
+    run = run_scenario(backend, scenario, records=records)
     violation = violation_of(backend, run, new_store(backend))
     if violation is None:
         return Trial(run)
@@ -83,13 +83,17 @@ def try_history(
 
 def _weaker(backend: BackendUnderTest, scenario: Scenario) -> Iterator[Scenario]:
     """Yield scenarios with less interruption, the weakest first."""
-    others = tuple(word for fault in scenario.faults for word in fault.meanwhile)
+    others = tuple(word for fault in scenario.faults for word in fault.concurrent_operations)
     if kind_of(scenario) is Kind.CALLS:
         return
     yield without_kills(replace(scenario, faults=(), after=others + scenario.after))
     if others:
         yield without_kills(replace(scenario, faults=(), before=scenario.before + others))
-        alone = (replace(it, meanwhile=()) for it in scenario.faults if it.then is not FaultKind.GO)
+        alone = (
+            replace(it, concurrent_operations=())
+            for it in scenario.faults
+            if it.kind is not FaultKind.GO
+        )
         if faults := tuple(alone):
             yield replace(scenario, faults=faults, after=others + scenario.after)
     elif scenario.faults and backend.capabilities.survives_process_kill:
@@ -106,7 +110,7 @@ def finding_of(run: Run, violation: Violation, kind: Kind, name: str) -> Finding
         if kind is Kind.PAUSE:
             trigger = Trigger.RACE
         elif (
-            hit.fault.then in (FaultKind.SHORT, FaultKind.ALMOST)
+            hit.fault.kind in (FaultKind.SHORT, FaultKind.ALMOST)
             and "write" in hit.system_call.name
         ):
             trigger = Trigger.UNFINISHED_WRITE
@@ -115,12 +119,12 @@ def finding_of(run: Run, violation: Violation, kind: Kind, name: str) -> Finding
         text = f"In {hit.call.method}, {'; later, '.join(map(fault_text, run.injected))}."
         place = "" if trigger is Trigger.UNFINISHED_WRITE else hit.system_call.name
         # A lasting failure faults several operations, of which only one may be at fault.
-        is_struck = any(it.struck and it.method == operation for it in run.history)
+        is_struck = any(it.is_faulted and it.method == operation for it in run.history)
         operation = operation if is_struck else hit.call.method
         cause = Cause(trigger, text, run.roles.of(hit.system_call.path, hit.call.method), place)
     elif kind is Kind.KILL:
         cause = Cause(Trigger.KILL_BETWEEN_CALLS, "A worker is killed between two calls.")
-    history = tuple(told(run, violation.call))
+    history = tuple(history_lines(run, violation.call))
     return Finding(
         kind, operation, violation.effect, violation.text, cause, name, run.scenario, history
     )
@@ -132,14 +136,14 @@ def try_crashes(
     name: str,
     scenario: Scenario,
     options: Options,
-    habits: Collection[MissingSyncPattern] = (),
+    patterns: Collection[MissingSyncPattern] = (),
     is_enough: Callable[[Finding], bool] = lambda _: False,
     most: int = 0,
 ) -> Trial:
     """Play a scenario, and judge its history and its crash states.
 
     The crash is a power cut or, for the kind `kill`, a kill of the backend's server. The search
-    assumes the fsyncs that `habits` lack, and ends at a finding that is enough. `most` replaces
+    assumes the fsyncs that `patterns` lack, and ends at a finding that is enough. `most` replaces
     the usual number of crash states.
     """
     trial = try_history(backend, name, scenario, records=True)
@@ -149,7 +153,7 @@ def try_crashes(
     first = Crashes(backend, trial.run, new_store(backend), file_system)
     if backend.server is not None:
         _check_data_directory(first)
-    assumed = set(habits)
+    assumed = set(patterns)
 
     def search(crashes: Crashes, states_max: int) -> bool:
         """Add the bad states of one recording to the trial. Return True if one is enough."""
@@ -158,7 +162,7 @@ def try_crashes(
         for bad in crashes.search(timeline, states_max, options.seed):
             trial.bad_states[len(trial.findings)] = bad
             trial.findings.append(_finding_in(bad, kind, name, scenario))
-            assumed.update([bad.habit] if bad.habit else [])
+            assumed.update([bad.pattern] if bad.pattern else [])
             if is_enough(trial.findings[-1]):
                 return True
         trial.crash_states += crashes.tried
@@ -191,7 +195,7 @@ def crash_states_max(backend: BackendUnderTest, scenario: Scenario, options: Opt
 
 def _finding_in(bad: BadState, kind: Kind, name: str, scenario: Scenario) -> Finding:
     violation, recovery = bad.violation, bad.crashes.recover(bad.cut)
-    history = (*bad.crashes.story(bad.cut), *told(recovery, violation.call))
+    history = (*bad.crashes.describe(bad.cut), *history_lines(recovery, violation.call))
     about = bad.operation, violation.effect, violation.text, bad.cause
     return Finding(
         kind, *about, name, scenario, history, crashes=1 if bad.crashes.earlier is None else 2

@@ -15,7 +15,7 @@ from lychgate_conformance import Options, Target, run
 from lychgate_conformance.injector import Action
 from lychgate_conformance.report.data import as_json
 from lychgate_conformance.report.text import as_text
-from lychgate_conformance.runner import play
+from lychgate_conformance.runner import run_scenario
 from lychgate_conformance.scenario import scenario
 from lychgate_conformance.suite import opened
 from mutants.stores.segments import SEGMENT_BYTES, SEGMENTS_MAX, Segments
@@ -45,6 +45,6 @@ def test_without_a_compaction_the_report_says_how_to_reach_one() -> None:
 
 def test_a_workload_can_be_played_in_parts() -> None:
     with opened(Target(Segments)) as backend:
-        history = play(backend, scenario("fill:dead*5 fill:dead*4,skip=5")).history
-        whole = list(islice(backend.model.workloads["dead"].words(), 9))
-    assert [call.word for call in history[1:10]] == whole
+        history = run_scenario(backend, scenario("fill:dead*5 fill:dead*4,skip=5")).history
+        whole = list(islice(backend.model.workloads["dead"].operations(), 9))
+    assert [call.operation for call in history[1:10]] == whole

@@ -9,7 +9,7 @@ import pytest
 from lychgate_conformance.capabilities import Capabilities
 from lychgate_conformance.linearizability import Call, Effect, Violation, after_power_cut, judge
 from lychgate_conformance.models.tasks import Tasks
-from lychgate_conformance.scenario import words
+from lychgate_conformance.scenario import parse_operations
 
 FAILED = {"error": {"code": "storage", "message": "EIO", "definite": False}}
 
@@ -22,12 +22,16 @@ class History:
         self.calls: list[Call] = []
         self.start = frozenset([self.model.empty])
 
-    def add(self, text: str, result: Any = None, reply: Any = None, struck: bool = False) -> Any:
+    def add(
+        self, text: str, result: Any = None, reply: Any = None, is_faulted: bool = False
+    ) -> Any:
         """Add a call, and return its request."""
-        [word], now = words(text), 2 * len(self.calls)
+        [word], now = parse_operations(text), 2 * len(self.calls)
         request = self.model.request(word, {}, self.calls)
         reply = reply or {"ok": result}
-        self.calls.append(Call(word, word.worker, request, now, now + 1, reply, struck=struck))
+        self.calls.append(
+            Call(word, word.worker, request, now, now + 1, reply, is_faulted=is_faulted)
+        )
         return request
 
     def effect(self) -> Effect | None:
@@ -67,7 +71,7 @@ def test_a_task_is_lost_even_if_nobody_knows_which_version_it_has() -> None:
     history = History()
     history.add("open")
     history.add("task:a", "a")
-    history.add("task:a", reply=FAILED, struck=True)
+    history.add("task:a", reply=FAILED, is_faulted=True)
     history.add("pending", [])
     assert history.effect() is Effect.LOST
 
@@ -96,7 +100,7 @@ def test_a_newcomer_adopts_exactly_the_orphans(
 def test_a_task_whose_id_nobody_has_seen_may_appear_under_any_id() -> None:
     history = History(caller_ids=False)
     history.add("open")
-    task = history.add("task", reply=FAILED, struck=True)
+    task = history.add("task", reply=FAILED, is_faulted=True)
     history.add("pending", [{**task, "task_id": "17"}])
     assert history.effect() is None
 
@@ -105,7 +109,7 @@ def test_an_error_needs_a_fault_in_its_own_session() -> None:
     history = History()
     history.add("open")
     history.add("2/open")
-    history.add("task:a", reply=FAILED, struck=True)
+    history.add("task:a", reply=FAILED, is_faulted=True)
     history.add("task:b", reply=FAILED)
     assert history.effect() is None
     history.add("2/task:c", reply=FAILED)
@@ -118,7 +122,7 @@ def test_only_a_strict_store_must_show_a_failed_add_at_once(
 ) -> None:
     history = History(strict_after_failure=strict)
     history.add("open")
-    task = history.add("task:a", reply=FAILED, struck=True)
+    task = history.add("task:a", reply=FAILED, is_faulted=True)
     history.add("pending", [])
     history.add("close")
     history.add("2/open")
@@ -129,7 +133,7 @@ def test_only_a_strict_store_must_show_a_failed_add_at_once(
 def test_no_store_may_let_a_failed_add_undo_a_later_removal() -> None:
     history = History()
     history.add("open")
-    task = history.add("task:a", reply=FAILED, struck=True)
+    task = history.add("task:a", reply=FAILED, is_faulted=True)
     history.add("done:a")
     history.add("pending", [task])
     assert history.effect() is Effect.CAME_BACK
@@ -163,6 +167,6 @@ def test_only_a_strict_store_must_make_a_repeated_removal_durable(
     history = History(strict_after_failure=strict)
     history.add("open")
     history.add("task:a", "a")
-    history.add("done:a", reply=FAILED, struck=True)
+    history.add("done:a", reply=FAILED, is_faulted=True)
     history.add("done:a")
     assert history.ids_after_power_cut() == left

@@ -114,7 +114,7 @@ class Delivery:
     def _open(self, state: State, call: Call) -> Iterator[State]:
         options = call.request["options"]
         if call.code == "locked":
-            if state.owner is not None or call.overlaps or call.struck:
+            if state.owner is not None or call.overlaps or call.is_faulted:
                 yield state
         elif not call.code and (state.owner is None or not self.capabilities.exclusive):
             yield state._replace(

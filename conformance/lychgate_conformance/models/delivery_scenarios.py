@@ -12,7 +12,7 @@ from functools import partial
 from random import Random
 
 from lychgate_conformance.capabilities import Capabilities
-from lychgate_conformance.scenario import Operation, Scenario, Workload, scenario, words
+from lychgate_conformance.scenario import Operation, Scenario, Workload, parse_operations, scenario
 
 _HOUR_MS = 3_600_000
 LEASE_MS = 2 * _HOUR_MS
@@ -37,7 +37,7 @@ SCENARIOS = {
         "compact": f"{_SMALL} put:a*40 put:b*40 claim | {'claim retry ' * 8} ack | {_NEXT}",
     }.items()
 }
-OTHERS = (words("2/put:y 2/close"), words("3/put:z"))
+OTHERS = (parse_operations("2/put:y 2/close"), parse_operations("3/put:z"))
 
 
 def _drain(worker: int) -> str:
@@ -45,24 +45,24 @@ def _drain(worker: int) -> str:
     return f"{worker}/wait*{10 * _HOUR_MS} " + f"{worker}/claim " * 10
 
 
-ENDING = words(f"items close 3/close 2/put:f 2/close put:g close 9/items {_drain(9)}")
-RECOVERY = words(f"items claim put:r claim ack close items {_drain(1)}")
-ESSENTIAL = words("put:a claim")
-CHURN = words("put:a*50000 claim retry claim ack put:b*50000 claim ack")
+ENDING = parse_operations(f"items close 3/close 2/put:f 2/close put:g close 9/items {_drain(9)}")
+RECOVERY = parse_operations(f"items claim put:r claim ack close items {_drain(1)}")
+ESSENTIAL = parse_operations("put:a claim")
+CHURN = parse_operations("put:a*50000 claim retry claim ack put:b*50000 claim ack")
 
 
 def _deliveries(size: int) -> Iterator[Operation]:
     """Yield calls that pass items of `size` bytes through the queue for ever."""
     for number in itertools.count(1):
-        yield from words(f"put:i{number}*{size} claim ack")
+        yield from parse_operations(f"put:i{number}*{size} claim ack")
 
 
 _IN_EVERY_STAGE = "put:a put:b put:c put:d claim quarantine claim claim retry"
 WORKLOADS: Mapping[str, Workload] = {
     name: Workload(
-        words(before),
+        parse_operations(before),
         partial(_deliveries, size),
-        words("put:y exit items put:z"),
+        parse_operations("put:y exit items put:z"),
         frozenset(("ack",)),
         {"segment_bytes": 1 << 18, "max_segments": 4},  # Only a queue with `limits` gets these.
     )
@@ -107,4 +107,4 @@ def _random_words(chance: Random) -> Iterator[Operation]:
             f"rewind*{pick([1, 3]) * _HOUR_MS}",
             pick(["recover", "close", "exit", "kill", "2/open 2/close"]),
         ]
-        yield from words(pick(choices))
+        yield from parse_operations(pick(choices))
