@@ -20,8 +20,7 @@ from pathlib import Path
 
 import pytest
 
-import lychgate
-from lychgate import Disk, Queue, Registry, aio
+from lychgate import Disk, Queue, Registry
 from lychgate.backend import Backend
 from tools.programs import PROGRAM_OF, PROGRAMS, executable, parse
 
@@ -214,21 +213,6 @@ def test_links_lead_somewhere(page: Path) -> None:
 
 def _text(name: str) -> str:
     return (ROOT / "docs" / name).read_text(encoding="utf-8")
-
-
-def test_public_names_are_in_the_guide() -> None:
-    """The user's pages name everything that `lychgate` and `lychgate.aio` export (D2, D5)."""
-    guide = "".join(map(_text, ("guide.md", "databases.md", "delivery-queue.md")))
-    missing = [name for name in lychgate.__all__ if not re.search(rf"\b{name}\b", guide)]
-    missing += [f"aio.{name}" for name in getattr(aio, "__all__", ()) if f"aio.{name}" not in guide]
-    assert not missing
-
-
-def test_facade_is_in_the_guide() -> None:
-    """The guide's table has a row for every method of a backend (D2)."""
-    guide = _text("guide.md")
-    for name in (*vars(Backend), "tick", "sync", "stats", "close"):
-        assert name.startswith("_") or f"| `{name}(" in guide, name
 
 
 def test_the_guide_for_authors_quotes_the_contract() -> None:

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from lychgate import Disk
 from lychgate.core.lines import LINE_BYTES_MAX, is_valid, seal
 from lychgate.core.lock import DIRTY_FLAG, clean_flag
 from lychgate.disk.format import (
@@ -17,14 +18,6 @@ from lychgate.disk.format import (
     parse_wal,
     wal_add_line,
     wal_remove_line,
-)
-from lychgate.disk.names import (
-    VERSION,
-    dead_data_name,
-    dead_lock_name,
-    is_wal_name,
-    temporary_name,
-    wal_name,
 )
 from lychgate.records import ERROR_TEXT_MAX, JSON, Undecodable
 
@@ -84,13 +77,18 @@ def test_dead_lines(text: str) -> None:
     assert keys == expected or '"codec"' in text
 
 
-def test_names() -> None:
-    """Every example is a name that the engine would give (D6, D7)."""
+def test_names(tmp_path: Path) -> None:
+    """A store uses the files that have the names of the examples (D6, D7)."""
     wal, data, temporary, lock = examples("names")
-    assert is_wal_name("deferred-", wal)
-    assert wal == wal_name("deferred-", "20260101", 4242, bytes.fromhex("0123456789abcdef"))
-    assert (data, lock) == (dead_data_name("deferred-"), dead_lock_name("deferred-"))
-    assert temporary == temporary_name(data) and VERSION == "0"
+    with Disk(tmp_path) as disk:
+        disk.add_task("task")
+        disk.add_dead_task("dead", None, ValueError(), "Job", 1)
+    [log] = {path.name for path in tmp_path.iterdir()} - {data, lock}
+    (tmp_path / log).rename(tmp_path / wal)
+    (tmp_path / temporary).touch()
+    with Disk(tmp_path) as disk:
+        assert len(disk.pending_tasks()) == disk.remove_dead_tasks(["dead"]) == 1
+    assert not (tmp_path / temporary).exists()
 
 
 def test_flags() -> None:

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from dataclasses import asdict, dataclass
 from typing import NamedTuple
 
-from lychgate import DeliveryQueue
+from lychgate.delivery import DeliveryQueue
 from lychgate.delivery.errors import DeliveryCorrupt, DeliveryError
 from lychgate.delivery.format import (
     Kind,

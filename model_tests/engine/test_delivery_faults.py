@@ -14,7 +14,8 @@ from typing import Any
 
 import pytest
 
-from lychgate import DeliveryCorrupt, DeliveryQueue, Refused, Result, StorageError
+from lychgate import Refused, StorageError
+from lychgate.delivery import DeliveryCorrupt, DeliveryQueue, Result
 from lychgate.delivery.segments import LOCK, segment_name
 
 LIMITS: dict[str, Any] = {"max_payload_bytes": 100, "segment_bytes": 500, "max_segments": 4}

@@ -17,17 +17,8 @@ from typing import Any
 import pytest
 
 from engine.faults import HeldFs
-from lychgate import (
-    ClosedError,
-    ConfigError,
-    DeliveryBusy,
-    DeliveryCorrupt,
-    DeliveryLocked,
-    DeliveryQueue,
-    Refused,
-    Result,
-    StorageError,
-)
+from lychgate import ClosedError, ConfigError, Refused, StorageError
+from lychgate.delivery import DeliveryBusy, DeliveryCorrupt, DeliveryLocked, DeliveryQueue, Result
 from lychgate.delivery.format import (
     CLAIM_BYTES,
     ITEM_BYTES,
@@ -68,7 +59,7 @@ def test_second_instance_is_locked_out(tmp_path: Path) -> None:
     with DeliveryQueue(tmp_path) as queue:
         with pytest.raises(DeliveryLocked, match="another instance"):
             DeliveryQueue(tmp_path)
-        script = f"import lychgate; lychgate.DeliveryQueue({str(tmp_path)!r})"
+        script = f"from lychgate.delivery import DeliveryQueue; DeliveryQueue({str(tmp_path)!r})"
         done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True)
         assert "DeliveryLocked" in done.stderr
         queue.enqueue(b"a")

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from engine.test_delivery_behaviour import Desk
-from lychgate import DeliveryLimits, Result
+from lychgate.delivery import DeliveryLimits, Result
 from lychgate.delivery.format import U32_MAX
 from lychgate.delivery.limits import Capacity
 

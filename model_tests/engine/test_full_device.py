@@ -10,16 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from lychgate import (
-    DeliveryQueue,
-    Disk,
-    Limits,
-    Queue,
-    Registry,
-    StorageError,
-    StoreUnavailable,
-    TaskCall,
-)
+from lychgate import Disk, Limits, Queue, Registry, StorageError, StoreUnavailable, TaskCall
+from lychgate.delivery import DeliveryQueue
 from lychgate.disk.os_fs import OsFs
 
 

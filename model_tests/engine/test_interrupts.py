@@ -15,9 +15,10 @@ from typing import Any
 import pytest
 
 from engine.faults import Store, is_free, stop_after
-from lychgate import DeliveryQueue, Disk, StorageError
+from lychgate import Disk, StorageError
 from lychgate.core.dead_letters import DeadLetters
 from lychgate.core.lines import seal
+from lychgate.delivery import DeliveryQueue
 from lychgate.disk import os_fs
 
 pytestmark = pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")

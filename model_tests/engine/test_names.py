@@ -3,21 +3,14 @@
 from __future__ import annotations
 
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import pytest
 from hypothesis import assume, example, given
 from hypothesis import strategies as st
 
 from lychgate import ConfigError, Disk
-from lychgate.disk.names import (
-    VERSION,
-    check_prefix,
-    dead_data_name,
-    dead_lock_name,
-    is_wal_name,
-    temporary_name,
-    wal_name,
-)
+from lychgate.disk.names import check_prefix
 
 parts = st.sampled_from(
     [
@@ -44,32 +37,22 @@ parts = st.sampled_from(
     ]
 )
 prefixes = st.lists(parts, max_size=6).map("".join)
-pids = st.integers(1, 2**31)
-randoms = st.binary(min_size=8, max_size=8)
-
-
-def dead_names(prefix: str) -> set[str]:
-    data = dead_data_name(prefix)
-    return {data, dead_lock_name(prefix), temporary_name(data)}
 
 
 @given(prefixes, prefixes)
-def test_no_dead_task_file_is_ever_a_wal_file(one: str, other: str) -> None:
-    """This holds for any two prefixes (D7)."""
-    assert not any(is_wal_name(other, name) for name in dead_names(one))
-
-
-@given(prefixes, prefixes, pids, randoms)
-@example("a-", "a-0-20260101-1-", 1, bytes(8))
-@example("", "0", 1, bytes(8))
-def test_two_prefixes_never_share_a_file(one: str, other: str, pid: int, random: bytes) -> None:
-    """Each WAL file and each dead-letter file belongs to exactly one prefix (D7)."""
-    assume(one != other)
-    name = wal_name(one, "20260101", pid, random)
-    assert is_wal_name(one, name)
-    assert not is_wal_name(other, name)
-    assert not dead_names(one) & dead_names(other)
-    assert name not in dead_names(other)
+@example("a-", "a-0-20260101-1-")
+@example("", "0")
+def test_two_prefixes_never_share_a_file(first: str, second: str) -> None:
+    """A store neither adopts nor changes a file that a store with another prefix has left (D7)."""
+    assume(first != second)
+    with TemporaryDirectory() as directory:
+        with Disk(directory, first) as disk:
+            disk.add_task("task")
+            disk.add_dead_task("dead", None, ValueError(), "Job", 1)
+        files = {path: path.read_bytes() for path in Path(directory).iterdir()}
+        with Disk(directory, second) as disk:
+            assert disk.pending_tasks() == [] and disk.list_dead_tasks() == []
+        assert {path: path.read_bytes() for path in files} == files
 
 
 @pytest.mark.parametrize(
@@ -86,18 +69,16 @@ def test_two_prefixes_never_share_a_file(one: str, other: str, pid: int, random:
         "p-0-٢0260101-1-0123456789abcdef",
     ],
 )
-def test_a_wal_name_is_a_full_match(name: str) -> None:
+def test_a_wal_name_is_a_full_match(name: str, tmp_path: Path) -> None:
     """A partial match does not count, and neither does another format version (D6, D7)."""
-    assert not is_wal_name("p-", name)
-
-
-def test_the_names_are_those_of_the_format() -> None:
-    """The engine uses the documented file names (D6)."""
-    assert VERSION == "0"
-    assert dead_data_name("p-") == "p-dead_tasks-0"
-    assert dead_lock_name("p-") == "p-dead_tasks.lock"
-    assert temporary_name("p-dead_tasks-0") == "p-dead_tasks-0.tmp"
-    assert wal_name("p-", "20261130", 7, bytes(8)) == "p-0-20261130-7-0000000000000000"
+    with Disk(tmp_path, "p-") as reader:
+        with Disk(tmp_path, "p-") as writer:
+            writer.add_task("task")
+        [log] = tmp_path.glob("p-0-*")
+        log.rename(tmp_path / name)
+        assert reader.pending_tasks() == []
+        (tmp_path / name).rename(log)
+        assert len(reader.pending_tasks()) == 1
 
 
 @pytest.mark.parametrize("prefix", ["a/b", "/", "a\0", "x" * 300, "é" * 100, "\ud800", 3, None])

@@ -25,7 +25,7 @@ import pytest
 
 from lychgate import Disk, StorageError
 from lychgate.core.lines import seal
-from lychgate.disk.names import dead_data_name, wal_name
+from lychgate.disk.names import dead_data_name
 
 pytestmark = pytest.mark.slow
 
@@ -252,7 +252,7 @@ def test_a_million_waiting_tasks(
     """A worker finds all of them, and adding one more writes one record (W3, W16)."""
     with Disk(tmp_path) as store:
         store.add_task(0)
-    name = tmp_path / wal_name(PREFIX, "20260101", 1, bytes(8))
+    name = tmp_path / f"{PREFIX}0-20260101-1-0000000000000000"
     write_wal(name, WAITING)
     size = name.stat().st_size
     found, peak = work("open", tmp_path)

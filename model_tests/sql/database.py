@@ -36,7 +36,7 @@ def do(url: str, statement: str, **values: object) -> None:
     connection = driver.connect()
     try:
         connection.begin(True)
-        connection.change(driver.words.spelled(statement), values)
+        connection.change(driver.dialect.spelled(statement), values)
         connection.commit()
     finally:
         connection.close()

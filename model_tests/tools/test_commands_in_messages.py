@@ -17,7 +17,8 @@ import dev
 import lychgate
 import lychgate_conformance
 import lychgate_tools
-from lychgate import DeliveryCorrupt, DeliveryQueue, Disk, SchemaError, Sql
+from lychgate import Disk, SchemaError, Sql
+from lychgate.delivery import DeliveryCorrupt, DeliveryQueue
 from lychgate_tools.cli import main
 from lychgate_tools.ui import UserError
 from tools.programs import PROGRAM_OF, parse

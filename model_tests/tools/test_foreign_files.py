@@ -12,8 +12,9 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from lychgate import ConfigError, DeliveryForeign, DeliveryQueue, Disk, LychgateError, Sql
+from lychgate import ConfigError, Disk, LychgateError, Sql
 from lychgate.core.lines import seal
+from lychgate.delivery import DeliveryForeign, DeliveryQueue
 from lychgate_tools.cli import main
 
 Files = dict[str, bytes]

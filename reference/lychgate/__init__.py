@@ -10,10 +10,11 @@
         queue.run()
 
 `Disk` and `Sql` also work without a queue, and `lychgate.aio` has the queue for asyncio.
-Import only from `lychgate` and `lychgate.aio`, because the modules inside may change. To read the
-code, follow a task from the top down:
+Import only from `lychgate`, `lychgate.aio` and `lychgate.delivery`, because the modules inside may
+change. To read the code, follow a task from the top down:
 
     queue/       runs tasks when they are due, retries failures, dead-letters what keeps failing
+    store.py     is the queue's internal interface, which adds claims to that of a backend
     backend.py   is the interface between the queue and any backend
     disk/        is the backend on plain files: a write-ahead log and a dead-letter file
     core/        holds the five protocols on which `disk/` is built
@@ -21,22 +22,11 @@ code, follow a task from the top down:
     delivery/    is a queue of its own, which leases items to consumers
 """
 
-from lychgate.backend import Backend, ClaimLost, PendingTask
+from lychgate.backend import Backend, ClaimLost, DeadRecord, Depth, PendingTask
+from lychgate.clock import Clock
 from lychgate.config import configure
-from lychgate.delivery.errors import (
-    DeliveryBusy,
-    DeliveryCorrupt,
-    DeliveryError,
-    DeliveryForeign,
-    DeliveryLimits,
-    DeliveryLocked,
-    DeliveryPoisoned,
-    Result,
-)
-from lychgate.delivery.queue import Delivery, DeliveryQueue
-from lychgate.delivery.recovery import Truncation
-from lychgate.delivery.results import Claim, Claimed, Enqueued, ItemView, Payload
 from lychgate.disk.backend import Disk
+from lychgate.disk.os_fs import ResolvingFs
 from lychgate.errors import (
     ClosedError,
     ConfigError,
@@ -58,47 +48,44 @@ from lychgate.queue.errors import (
     Unloadable,
     WorkerDied,
 )
-from lychgate.queue.options import TaskCall
-from lychgate.queue.policy import Limits, RetryPolicy
+from lychgate.queue.options import Enqueuer, TaskCall
+from lychgate.queue.policy import Interval, Limits, RetryPolicy
 from lychgate.queue.queue import Queue
+from lychgate.queue.runner import Hook
 from lychgate.queue.task import Current, Registry, Task, current, task
 from lychgate.records import Codec, DeadTask, JsonCodec, Undecodable
 from lychgate.sql.backend import Sql
 from lychgate.sql.errors import SchemaError, SqlError
+from lychgate.sql.pool import Intercept
 from lychgate.store import Receipt
 from lychgate.testing import ManualClock, Memory
+from lychgate.threads import Locks, Threads
 
 __all__ = [
     "Backend",
-    "Claim",
     "ClaimLost",
-    "Claimed",
+    "Clock",
     "ClosedError",
     "Codec",
     "ConfigError",
     "Current",
+    "DeadRecord",
     "DeadTask",
     "DeadTasksLockTimeout",
-    "Delivery",
-    "DeliveryBusy",
-    "DeliveryCorrupt",
-    "DeliveryError",
-    "DeliveryForeign",
-    "DeliveryLimits",
-    "DeliveryLocked",
-    "DeliveryPoisoned",
-    "DeliveryQueue",
+    "Depth",
     "Disk",
-    "Enqueued",
-    "ItemView",
+    "Enqueuer",
+    "Hook",
+    "Intercept",
+    "Interval",
     "JsonCodec",
     "Limits",
+    "Locks",
     "LychgateError",
     "ManualClock",
     "Memory",
     "Nil",
     "NotRetriable",
-    "Payload",
     "PendingTask",
     "Queue",
     "QueueBusy",
@@ -108,7 +95,7 @@ __all__ = [
     "Receipt",
     "Refused",
     "Registry",
-    "Result",
+    "ResolvingFs",
     "RetryPolicy",
     "SchemaError",
     "Sql",
@@ -117,8 +104,8 @@ __all__ = [
     "StoreUnavailable",
     "Task",
     "TaskCall",
+    "Threads",
     "TimeLimitExceeded",
-    "Truncation",
     "Undecodable",
     "Unloadable",
     "UnsupportedPlatform",

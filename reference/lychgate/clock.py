@@ -19,8 +19,8 @@ class Clock(Protocol):
     def elapsed(self) -> float:
         """Return the seconds of a clock that never goes back."""
 
-    def draw(self, most: int) -> int:
-        """Return a random whole number from 0 to `most`, which spreads retries over time."""
+    def draw(self, limit: int) -> int:
+        """Return a random whole number from 0 to `limit`, which spreads retries over time."""
 
     def random(self, size: int) -> bytes:
         """Return unpredictable bytes, from which ids are made."""
@@ -38,8 +38,8 @@ class SystemClock:
     def elapsed(self) -> float:
         return time.monotonic()
 
-    def draw(self, most: int) -> int:
-        return random.SystemRandom().randint(0, most)  # Forked workers share no seed.
+    def draw(self, limit: int) -> int:
+        return random.SystemRandom().randint(0, limit)  # Forked workers share no seed.
 
     def random(self, size: int) -> bytes:
         return os.urandom(size)

@@ -26,7 +26,7 @@ class ConfigError(LychgateError, ValueError):
 
 
 class UnsupportedPlatform(LychgateError):
-    """The system lacks `flock` or the fsync of directories. Use Linux (F1)."""
+    """The system lacks `flock` or the fsync of directories. Use Linux."""
 
 
 class ClosedError(LychgateError):
@@ -34,15 +34,15 @@ class ClosedError(LychgateError):
 
 
 class Refused(LychgateError, ValueError):
-    """An argument is invalid, too large or not encodable. Nothing was written; change it (D25)."""
+    """An argument is invalid, too large or not encodable. Nothing was written; change it."""
 
 
 class DeadTasksLockTimeout(LychgateError, TimeoutError):
-    """The dead-letter store stayed locked for 5 s. Nothing was changed, so call again (D14)."""
+    """The dead-letter store stayed locked for 5 s. Nothing was changed, so call again."""
 
 
 class StorageError(LychgateError, OSError):
-    """A system call on the store's files has failed (F2).
+    """A system call on the store's files has failed.
 
     `action` says what the engine was doing, `errno` is the system's reason, and `filename` is the
     file. If `definite` is False, the change may have been made although the call has failed.

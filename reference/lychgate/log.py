@@ -33,8 +33,8 @@ class Escaping(logging.Filter):
     def filter(self, record: logging.LogRecord) -> bool:
         if isinstance(record.args, tuple):
             record.args = tuple(
-                escaped(str(it)) if isinstance(it, (str, BaseException)) else it
-                for it in record.args
+                escaped(str(argument)) if isinstance(argument, (str, BaseException)) else argument
+                for argument in record.args
             )
         if record.exc_info and record.exc_info[1] is not None:
             record.exc_text = _traceback(record.exc_info[1])  # Handlers print this unchanged.
@@ -52,10 +52,10 @@ def _messages(first: BaseException) -> Iterator[str]:
     """Yield those messages and notes of an error and its causes that have control characters."""
     for error in linked_errors(first):
         try:
-            said = [str(error), *getattr(error, "__notes__", [])]
+            texts = [str(error), *getattr(error, "__notes__", [])]
         except Exception:  # The traceback leaves out a broken `__str__` as well.
-            said = []
-        yield from (it for it in said if isinstance(it, str) and not it.isprintable())
+            texts = []
+        yield from (text for text in texts if isinstance(text, str) and not text.isprintable())
 
 
 def linked_errors(first: BaseException | None) -> Iterator[BaseException]:

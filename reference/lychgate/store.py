@@ -1,4 +1,4 @@
-"""This is the one interface between the queue and every store.
+"""The one interface between the queue and every store.
 
 A stored task either *waits*, or one thread of one worker holds a *claim* on it. A claim ends when
 the worker stores an outcome. It also ends when the store finds that the worker is gone, and is
@@ -18,7 +18,7 @@ from lychgate.clock import Clock
 
 
 class NewTask(NamedTuple):
-    """Holds a task with a fresh id. It is due at `publish_at`, or at once if that is None."""
+    """A task with a fresh id. It is due at `publish_at`, or at once if that is None."""
 
     task_id: str
     value: object
@@ -27,7 +27,7 @@ class NewTask(NamedTuple):
 
 
 class Receipt(str):
-    """This is the id of a task that was enqueued with a key.
+    """The id of a task that was enqueued with a key.
 
     If `added` is False, a task with that key was already waiting, and this is its id.
     """

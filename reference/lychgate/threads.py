@@ -13,7 +13,7 @@ from typing import Any, Protocol
 
 
 class Lock(Protocol):
-    """This is a lock that knows which thread holds it, as `threading.RLock` does."""
+    """A lock that knows which thread holds it, as `threading.RLock` does."""
 
     def acquire(self, *, timeout: float = -1) -> bool:
         """Wait for at most `timeout` seconds, or for ever if it is -1. Return True on success."""
@@ -27,7 +27,7 @@ class Lock(Protocol):
 
 
 class Condition(Protocol):
-    """This is a condition variable with a reentrant lock, as `threading.Condition` is."""
+    """A condition variable with a reentrant lock, as `threading.Condition` is."""
 
     def wait_for(self, predicate: Callable[[], bool], timeout: float | None = None) -> bool:
         """Free the lock until the predicate holds, or for `timeout` seconds. Return its value."""

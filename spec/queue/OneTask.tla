@@ -1,7 +1,7 @@
 --------------------------------------- MODULE OneTask ---------------------------------------
 (********************************************************************************************)
 (* This is the life of one task, as the queue guarantees it on every store.  On a database, *)
-(* each task of Queue.tla takes only these steps.  model_tests/harness/queue_history.py checks that *)
+(* each task of Queue.tla takes only these steps.  harness/queue_history.py checks that     *)
 (* each task of a recorded history follows its state graph.  The module ignores a run whose *)
 (* claim has ended, because nothing that such a run does may change the task.               *)
 (********************************************************************************************)

@@ -7,9 +7,10 @@
         await queue.run()
 
 The queue calls its backend in threads, so it never blocks the event loop. To call a backend or a
-delivery queue yourself, use `asyncio.to_thread` (D31).
+delivery queue yourself, use `asyncio.to_thread`.
 """
 
 from lychgate.aio.queue import Queue
+from lychgate.aio.threads import LoopThreads
 
-__all__ = ["Queue"]
+__all__ = ["LoopThreads", "Queue"]

@@ -26,7 +26,7 @@ _PAUSE_S, _PAUSE_EVERY_S = 0.0001, 0.005
 _LONG_CALL_PAUSE_EVERY_S = 0.02
 
 _calls: WeakValueDictionary[int, set[Future[Any]]] = WeakValueDictionary()
-"""These are the calls under way, by the id of their loop. Only its timer keeps a set alive."""
+"""The calls under way, by the id of their loop. Only its timer keeps a set alive."""
 
 
 class LoopThreads(Threads, Protocol):

@@ -8,3 +8,36 @@
 
 Specification: spec/delivery/Delivery.tla. The comments in CamelCase name its actions.
 """
+
+from lychgate.delivery.errors import (
+    DeliveryBusy,
+    DeliveryCorrupt,
+    DeliveryError,
+    DeliveryForeign,
+    DeliveryLimits,
+    DeliveryLocked,
+    DeliveryPoisoned,
+    Result,
+)
+from lychgate.delivery.queue import Delivery, DeliveryQueue
+from lychgate.delivery.recovery import Truncation
+from lychgate.delivery.results import Claim, Claimed, Enqueued, ItemView, Payload
+
+__all__ = [
+    "Claim",
+    "Claimed",
+    "Delivery",
+    "DeliveryBusy",
+    "DeliveryCorrupt",
+    "DeliveryError",
+    "DeliveryForeign",
+    "DeliveryLimits",
+    "DeliveryLocked",
+    "DeliveryPoisoned",
+    "DeliveryQueue",
+    "Enqueued",
+    "ItemView",
+    "Payload",
+    "Result",
+    "Truncation",
+]

@@ -13,7 +13,7 @@ from lychgate.errors import ConfigError, LychgateError
 
 
 class Result(Enum):
-    """Says what became of a call."""
+    """The result of a call. Each method of `DeliveryQueue` says which ones it returns."""
 
     OK = "OK"
     EMPTY = "EMPTY"  # No item can be claimed now.
@@ -40,31 +40,31 @@ class DeliveryError(LychgateError):
 
 
 class DeliveryLocked(DeliveryError):
-    """Another instance has locked the directory. Close that instance first (L3)."""
+    """Another instance has locked the directory. Close that instance first."""
 
     result = Result.LOCKED
 
 
 class DeliveryBusy(DeliveryError):
-    """Another call of this instance is under way. Make only one call at a time (L13)."""
+    """Another call of this instance is under way. Make only one call at a time."""
 
     result = Result.BUSY
 
 
 class DeliveryPoisoned(DeliveryError):
-    """An earlier change has failed halfway. Call `recover`, or open the queue again (L11)."""
+    """An earlier change has failed halfway. Call `recover`, or open the queue again."""
 
     result = Result.POISONED
 
 
 class DeliveryLimits(DeliveryError, ConfigError):
-    """The stored items do not fit these limits. Open the queue with larger ones (L12)."""
+    """The stored items do not fit these limits. Open the queue with larger ones."""
 
     result = Result.LIMITS
 
 
 class DeliveryCorrupt(DeliveryError):
-    """The files are damaged in a way that no crash explains, and nothing was changed (L4).
+    """The files are damaged in a way that no crash explains, and nothing was changed.
 
     `path` is the file, `offset` is the first damaged byte, and `what` describes the damage. Look at
     the file with `lychgate inspect`, and restore it from a copy.
@@ -86,7 +86,7 @@ class DeliveryCorrupt(DeliveryError):
 
 
 class DeliveryForeign(DeliveryCorrupt):
-    """Another program or version has written the directory, or its marker is damaged (F3)."""
+    """Another program or version has written the directory, or its marker is damaged."""
 
     def __str__(self) -> str:
         return (

@@ -75,7 +75,7 @@ class State(IntEnum):
 
 
 class Place(NamedTuple):
-    """Says where a record begins. The offset counts bytes from the start of the segment."""
+    """The place where a record begins. The offset counts bytes from the start of the segment."""
 
     generation: int
     segment: int
@@ -83,7 +83,7 @@ class Place(NamedTuple):
 
 
 class Record(NamedTuple):
-    """Holds a valid record. `size` is in bytes, and includes the header and the footer."""
+    """A valid record. `size` is in bytes, and includes the header and the footer."""
 
     kind: Kind
     sequence: int
@@ -94,7 +94,7 @@ class Record(NamedTuple):
 
 
 class Bad(NamedTuple):
-    """Says that the bytes at `offset` are not a record that we can use.
+    """Bytes at `offset` that are not a record which we can use.
 
     `foreign` means that they have a version or type that we do not know, so they must not be taken
     for a torn record. `sealed` means that their checksum is right.

@@ -33,7 +33,7 @@ SPAN_MS_MAX = 100 * 366 * 24 * 3600 * 1000
 
 @dataclass(frozen=True, slots=True)
 class Capacity:
-    """Says how much a queue may hold (L6). Sizes are in bytes."""
+    """The limits of a queue (L6). Sizes are in bytes."""
 
     max_items: int = 10_000
     max_payload_bytes: int = 64 * 1024
@@ -72,7 +72,7 @@ class Capacity:
 
 
 class Fill(NamedTuple):
-    """Says how many segments a log has, and how many bytes the last one has."""
+    """The number of a log's segments, and the bytes in the last one."""
 
     segments: int
     last: int

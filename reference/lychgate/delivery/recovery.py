@@ -41,7 +41,7 @@ from lychgate.stats import Stats
 
 @dataclass(frozen=True, slots=True)
 class Truncation:
-    """Describes a torn last record that a recovery has dropped. Offset and size are in bytes."""
+    """A torn last record that a recovery has dropped. Offset and size are in bytes."""
 
     path: str
     offset: int
@@ -50,7 +50,7 @@ class Truncation:
 
 @dataclass(slots=True)
 class Found:
-    """Holds what a directory contains. `manifest` is None if there is no queue yet."""
+    """What a directory contains. `manifest` is None if there is no queue yet."""
 
     log: Log
     index: ItemIndex

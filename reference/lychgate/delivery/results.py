@@ -16,7 +16,7 @@ from lychgate.errors import Refused
 
 @dataclass(frozen=True, slots=True)
 class Claim:
-    """Describes a lease on the item with the number `sequence`.
+    """A lease on the item with the number `sequence`.
 
     Each claim of an item has a new `receipt`. Pass it to `ack`, `retry` or `quarantine`, so that
     the queue can reject a consumer whose lease has gone to another one. The lease ends at
@@ -54,7 +54,7 @@ class Payload:
 
 @dataclass(frozen=True, slots=True)
 class ItemView:
-    """Describes an item. `state` is "available", "leased", "delayed" or "quarantined".
+    """An item. `state` is "available", "leased", "delayed" or "quarantined".
 
     `attempts` counts its claims. Its lease or delay ends at `until_ms`, in milliseconds since the
     epoch. `reason` is that of its quarantine, and `payload_bytes` is the size of its payload.

@@ -30,7 +30,7 @@ STALE_MAX = 1000
 
 @dataclass(slots=True)
 class LiveItem:
-    """Describes one item. Its payload stays on the disk, in the record at `place`.
+    """One item. Its payload stays on the disk, in the record at `place`.
 
     `until_ms` and `length_ms` describe its lease if it is claimed, and its delay if it is pending.
     """
@@ -62,7 +62,7 @@ class LiveItem:
 
 
 class ItemIndex:
-    """Holds the items of a queue, and the highest sequence number that was ever used."""
+    """The items of a queue, and the highest sequence number that was ever used."""
 
     def __init__(self, high: int = 0) -> None:
         self.items: dict[int, LiveItem] = {}

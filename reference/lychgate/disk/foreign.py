@@ -18,13 +18,13 @@ from lychgate.disk.format import WalAdd, parse_wal, record_id
 from lychgate.errors import ConfigError
 
 RAGE_LOG = r"0-[0-9]{8}-[0-9]+-[0-9a-z]{1,7}"
-"""This follows the prefix in the name of a log of Rage. Its random part is shorter than ours."""
+"""What follows the prefix in the name of a log of Rage. Its random part is shorter than ours."""
 
 TASK_FILE = r"(.*)(?:dead_tasks(?:\.lock|-[0-9]+)|[0-9]-[0-9]{8}-[0-9]+-[0-9a-z]+)"
-"""This matches the name of a file of any task store, ours or not. The group is its prefix."""
+"""Matches the name of a file of any task store, ours or not. The group is its prefix."""
 
 OTHER_VERSION = r"(?:[0-9]*[1-9]-[0-9]{8}-[0-9]+-[0-9a-z]+|dead_tasks-[1-9][0-9]*)"
-"""This follows the prefix in other versions. `10-…` may be ours, with a longer prefix."""
+"""What follows the prefix in other versions. `10-…` may be ours, with a longer prefix."""
 
 DELIVERY_FILE = r"queue\.format|queue\.manifest|(?:generation-[0-9]+-)?segment-[0-9]+\.log"
 

@@ -34,7 +34,7 @@ class State(enum.Enum):
 
 
 class Batch(Generic[T]):
-    """Holds the items of one write."""
+    """The items of one write."""
 
     def __init__(self, led: Lock) -> None:
         self.led = led  # The leader holds this lock until it leaves.

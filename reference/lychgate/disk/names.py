@@ -11,13 +11,10 @@ number of fields, so a name can be read from its end, and never matches two pref
 
 from __future__ import annotations
 
-import re
-
-from lychgate.core.wal import NAME_PATTERN
 from lychgate.errors import ConfigError
 
 VERSION = "0"
-"""This is the version of the file formats. Files of other versions are left alone."""
+"""The version of the file formats. Files of other versions are left alone."""
 
 _NAME_BYTES_MAX = 255
 _TAIL_BYTES_MAX = 64  # No name has more bytes than this after its prefix.
@@ -44,21 +41,3 @@ def dead_data_name(prefix: str) -> str:
 
 def dead_lock_name(prefix: str) -> str:
     return f"{prefix}dead_tasks.lock"
-
-
-def temporary_name(data_name: str) -> str:
-    return f"{data_name}.tmp"
-
-
-def wal_name(prefix: str, date: str, pid: int, random: bytes) -> str:
-    """Return the name of a new WAL file. `date` is YYYYMMDD, and `random` has 8 bytes."""
-    name = f"{prefix}{VERSION}-{date}-{pid}-{random.hex()}"
-    assert is_wal_name(prefix, name), name
-    return name
-
-
-def is_wal_name(prefix: str, name: str) -> bool:
-    """Return True if `name` is that of a WAL file of exactly this prefix and this version."""
-    if not name.startswith(prefix):
-        return False
-    return re.fullmatch(NAME_PATTERN, name[len(prefix) :]) is not None

@@ -24,7 +24,7 @@ from lychgate.threads import Locks
 
 
 class Change(NamedTuple):
-    """Holds a line for the log, its task's key, and whether the line adds or removes the task."""
+    """A line for the log, its task's key, and whether the line adds or removes the task."""
 
     key: bytes
     line: bytes

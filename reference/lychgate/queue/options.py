@@ -21,7 +21,7 @@ _SHORT_OPTIONS = ("delay", "delay_until")
 
 
 class Options(NamedTuple):
-    """Holds the arguments of `Queue.options`."""
+    """The arguments of `Queue.options`."""
 
     delay: float | timedelta | None = None
     delay_until: float | datetime | None = None
@@ -30,7 +30,7 @@ class Options(NamedTuple):
 
 
 class TaskCall:
-    """Holds a task with its arguments, for `enqueue_many`."""
+    """A task with its arguments, for `enqueue_many`."""
 
     @overload
     def __init__(self, task: type[Task], /, *args: object, **kwargs: object) -> None: ...
@@ -58,7 +58,7 @@ def split_options(spec: TaskSpec, given: Mapping[str, Any]) -> tuple[Options, di
 
 
 class Enqueuer(Generic[R_co]):
-    """Enqueues with fixed options. `R_co` is an id, or under asyncio a coroutine for one."""
+    """The result of `Queue.options`. Under asyncio, its `enqueue` returns a coroutine."""
 
     def __init__(self, enqueue: Callable[[TaskCall], R_co]) -> None:
         self._enqueue = enqueue
@@ -70,5 +70,12 @@ class Enqueuer(Generic[R_co]):
     def enqueue(self, task: Callable[P, object], /, *args: P.args, **kwargs: P.kwargs) -> R_co: ...
 
     def enqueue(self, task: Any, /, *args: object, **kwargs: object) -> R_co:
-        """Store a task that is to run with these arguments, and return its id."""
+        """Store a task with all of these arguments, and with the chosen options.
+
+        Returns:
+            The id of the task, which is a `Receipt` if the options have a key.
+
+        Raises:
+            LychgateError: An option is invalid or the backend lacks it, or as in `Queue.enqueue`.
+        """
         return self._enqueue(TaskCall(task, *args, **kwargs))

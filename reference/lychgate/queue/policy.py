@@ -22,7 +22,7 @@ DRAW_MAX = 14
 """The random part of a retry delay is a whole number from 0 to this one."""
 
 Interval = float | timedelta | None | Callable[[int], float | timedelta | None]
-"""This is the seconds until the next run, or a function of the attempt. None means "no retry"."""
+"""The seconds until the next run, or a function of the attempt. None means "no retry"."""
 
 
 def backoff(attempt: int, draw: int) -> int:
@@ -32,13 +32,18 @@ def backoff(attempt: int, draw: int) -> int:
 
 @dataclass(frozen=True, slots=True)
 class RetryPolicy:
-    """Says how often a task is retried, and how long it waits after each kind of error.
+    """How often a task is retried, and how long it waits after each kind of error.
 
-    `retry_in` maps an exception class to seconds, or to a function that returns the seconds for an
-    attempt. The class that is nearest to the error decides, and other errors use `backoff`. With
-    `max_retries=0`, or None in place of the seconds, the task becomes a dead task at once.
+    By default, attempt n is followed by `n**4 + 10` seconds and a random part, as in Rage.
 
-    Raises ConfigError for an invalid count or delay, and for a key that is not an exception class.
+    Args:
+        max_retries: The number of runs after the first. With 0, one failure makes a dead task.
+        retry_in: Maps an exception class to seconds, to a `timedelta`, to None for no retry, or to
+            a function of the attempt that returns one of these. The class nearest to the error
+            decides.
+
+    Raises:
+        ConfigError: A count or a delay is invalid, or a key is not an exception class.
     """
 
     max_retries: int = RETRIES_MAX
@@ -108,19 +113,23 @@ def publish_time(
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """Sets the limits of a queue. Times are in seconds. An invalid value raises ConfigError.
+    """The limits of a queue.
 
-    concurrency         This many tasks run at a time, each in a thread of its own.
-    high_water          `enqueue` waits if this many tasks are due or running. With None, which is
-                        the default, it never waits (U5).
-    low_water           It then waits until this many are left. The default is 80 % of high_water.
-    enqueue_timeout     After this time, `enqueue` stops waiting and raises QueueFull.
-    grace               This is the grace period, for which runs may go on after `stop` (U9).
-    max_crashes         A task becomes a dead task when it has crashed this many workers in a row.
-                        The last run must be alone and the first never is, so 1 acts like 2 (U7).
-    unloadable_timeout  A due task waits at least this long for a release that can load it (U12).
-    store_timeout       A call that stores an outcome is repeated for this long. Then the worker
-                        stops, and `run` raises StoreUnavailable.
+    Args:
+        concurrency: The number of tasks that run at a time, each in a thread of its own.
+        high_water: `enqueue` waits if this many tasks are due or running. With None it never waits.
+        low_water: It then waits until this many are left. The default is 80 % of `high_water`.
+        enqueue_timeout: The seconds after which `enqueue` stops waiting and raises `QueueFull`.
+        grace: The seconds for which runs may go on after `stop`.
+        max_crashes: A task becomes a dead task when it has crashed this many workers in a row. The
+            last run must be alone and the first never is, so 1 acts like 2.
+        unloadable_timeout: The seconds that a due task waits, at least, for a release that can load
+            it.
+        store_timeout: The seconds for which a call that stores an outcome is repeated. Then the
+            worker stops, and `run` raises `StoreUnavailable`.
+
+    Raises:
+        ConfigError: A value is out of range.
     """
 
     concurrency: int = 8

@@ -20,7 +20,7 @@ from lychgate.clock import Clock, SystemClock
 from lychgate.disk.os_fs import OsFs
 from lychgate.errors import ClosedError, Refused, had_no_effect
 from lychgate.ids import TaskIds
-from lychgate.records import JSON, Codec, DeadTask, check_codec, whole
+from lychgate.records import JSON, Codec, DeadTask, check_codec, check_count
 from lychgate.retention import check_period
 from lychgate.sql.driver import Connection
 from lychgate.sql.errors import SchemaError, SqlError
@@ -50,7 +50,7 @@ R = TypeVar("R")
 
 @dataclass(slots=True)
 class _Caller:
-    """Describes the process that calls the seven methods. A forked child gets its own."""
+    """The process that calls the seven methods. A forked child gets its own."""
 
     id: str
     lock: Lock  # Calls that begin or end claims take turns.
@@ -62,27 +62,37 @@ class _Caller:
 
 
 class Sql:
-    """Stores waiting tasks and dead tasks durably in SQLite, PostgreSQL or MariaDB.
+    """A backend that stores waiting tasks and dead tasks in SQLite, PostgreSQL or MariaDB.
 
-    url                 is sqlite:///path, postgresql://… or mariadb://…
-    batch_size          limits the tasks that one call of `pending_tasks` claims.
-    claim_interval      is the number of seconds after which an idle worker polls again.
-    heartbeat_interval  is the number of seconds between the heartbeats of a worker.
-    stale_threshold     is the lease: a claim lasts at least this many seconds without a heartbeat.
-    max_claims          limits the workers that may die with a task from `pending_tasks`, or
-                        before a queue has decoded it. The task then becomes a dead task.
-    pool_size           limits the connections for each purpose (`pool.Lane`).
-    codec               turns values into bytes.
-    dead_tasks_retention_period
-                        is the number of seconds for which a dead task is kept. None means for ever.
-    clock, threads      are the ports to time and to threads. SQLite tells the time by this clock.
-    intercept           lets a test delay a transaction or make it fail (`pool.Intercept`).
+    Threads and processes may share a database, and a change is durable when its call returns. A
+    call raises `SchemaError` if the tables have gone, and `ClosedError` after `close`.
 
-    Threads and processes may share a database. A change is durable when its call returns. Calls
-    raise SqlError, whose `definite` says whether the change may have happened, and ClaimLost,
-    Refused, SchemaError and ClosedError. Opening also raises ConfigError.
+    The design follows the SQL backend that was proposed for the framework Rage, and
+    spec/sql/Sql.tla specifies it.
 
-    The design follows the SQL backend that was proposed for the framework Rage.
+    Args:
+        url: `sqlite:///relative.db`, `sqlite:////absolute.db`, `postgresql://user@host/database` or
+            `mariadb://user@host/database`.
+        batch_size: The largest number of tasks that `pending_tasks` claims. A queue ignores it.
+        claim_interval: The seconds after which an idle worker polls again.
+        heartbeat_interval: The seconds between the heartbeats of a worker.
+        stale_threshold: The seconds for which a claim lasts, at least, without a heartbeat. Use the
+            same value in all workers.
+        max_claims: A task from `pending_tasks` becomes a dead task after this many workers have
+            died with it, even if another task of the batch was to blame. A queue counts only the
+            workers in a row that die before they have decoded the task, and 1 then acts like 2.
+        pool_size: The largest number of connections for ordinary calls. Enqueues with a key may
+            open as many again, and heartbeats have their own unless the server is full.
+        codec: Turns values into bytes. The default takes JSON values.
+        dead_tasks_retention_period: The seconds for which a dead task is kept, or None for ever.
+        clock: The source of time. SQLite also tells the time by it.
+        threads: The source of threads and locks, which only a simulation replaces.
+        intercept: Lets a test delay a transaction or make it fail.
+
+    Raises:
+        ConfigError: An option is invalid, or the driver is not installed.
+        SchemaError: The tables are missing or have another version. Run `lychgate sql apply`.
+        SqlError: The database cannot be reached.
     """
 
     capabilities: ClassVar[Mapping[str, object]] = {
@@ -125,7 +135,7 @@ class Sql:
         self._threads = threads
         driver = driver_of(url, OsFs().resolve, self._options.deadline, clock)
         self._pool = Pool(driver, pool_size, self._clock.pid, threads, intercept)
-        self._sql = Statements(driver.words)
+        self._sql = Statements(driver.dialect)
         self._ids = TaskIds(self._clock)
         self._stats = Stats()
         self._store = self.as_store(self._clock)
@@ -137,23 +147,39 @@ class Sql:
 
         try:
             self._pool.transact("open", find_tables, write=False)
-            if driver.words.is_embedded:
+            if driver.dialect.is_embedded:
                 self._pool.close_idle()  # A web server may now fork in C, as `fork.py` explains.
         except BaseException:
             self._pool.close()
             raise
 
     def as_store(self, clock: Clock) -> SqlStore:
-        """Return the interface for a queue that computes due times with this clock."""
+        """Return the interface for a queue that computes due times with this clock.
+
+        :meta private:
+        """
         return SqlStore(self._pool, self._options, self.codec, clock, self._stats, self.close)
 
     def add_task(
         self, task: object, publish_at: float | None = None, task_id: str | None = None
     ) -> str:
-        """Store a task that is due at `publish_at`, or at once, and return its id (Q4).
+        """Store a task, and end this caller's claim on the task with that id, if it has one.
 
-        A known id replaces its task, and ends this caller's claim on it. After `set_running(True)`,
-        the caller has a claim on each other task that it adds without `publish_at`.
+        After `set_running(True)`, the caller has a claim on each other task that it adds without
+        `publish_at`.
+
+        Args:
+            task: Any value that the codec takes.
+            publish_at: The due time in seconds since the epoch, or None for at once.
+            task_id: An id of your choice, or None for a new one. A known id replaces its task.
+
+        Returns:
+            The id of the task.
+
+        Raises:
+            Refused: An argument is invalid or cannot be encoded. Nothing was written.
+            ClaimLost: The task is another worker's, or this caller's claim has ended.
+            SqlError: The database has failed. `definite` says whether nothing has changed.
         """
         caller = self._caller()
         is_claimed = caller.owns_new_tasks and publish_at is None
@@ -183,17 +209,30 @@ class Sql:
         return new.task_id
 
     def remove_task(self, task_id: str) -> None:
-        """Remove a task, if it exists. Raise ClaimLost if another worker has claimed it."""
+        """Remove the task with this id. An unknown id changes nothing.
+
+        Raises:
+            Refused: The id is invalid.
+            ClaimLost: The task is another worker's, or this caller's claim has ended.
+            SqlError: The database has failed. `definite` says whether nothing has changed.
+        """
         key = stored_id(task_id)
         self._change(
             "remove_task", key, self._sql.delete, lambda db: self._sql.delete_unclaimed(db, key)
         )
 
     def pending_tasks(self) -> list[PendingTask]:
-        """Claim a batch of due tasks, oldest first (Q5, Q11).
+        """Claim up to `batch_size` due tasks, oldest first.
 
         A task that cannot be decoded becomes a dead task, and so does one that has reached
-        `max_claims`. The result includes the tasks that an earlier, failed call has claimed.
+        `max_claims`. Call `tick` regularly, or the claims go to other workers.
+
+        Returns:
+            The tuple `(task_id, task, publish_at)` for each task that this call, or an earlier one
+            that failed, has claimed.
+
+        Raises:
+            SqlError: The database has failed. `definite` says whether nothing has changed.
         """
         caller = self._caller()
 
@@ -229,7 +268,20 @@ class Sql:
     def add_dead_task(
         self, task_id: str, context: object, exception: object, task_class: str, attempts: int
     ) -> None:
-        """Store a dead task, and remove the task with its id in the same transaction (Q7)."""
+        """Store a dead task, and remove the task with its id in the same transaction.
+
+        Args:
+            task_id: The id of the task. Several dead tasks may have one id.
+            context: The value that is needed to run the task again.
+            exception: The error, whose class name, message and end of traceback are kept.
+            task_class: The name of the task.
+            attempts: The number of its runs.
+
+        Raises:
+            Refused: An argument is invalid or cannot be encoded. Nothing was written.
+            ClaimLost: The task is another worker's, or this caller's claim has ended.
+            SqlError: The database has failed. `definite` says whether nothing has changed.
+        """
         row = dead_row(self.codec, stored_id(task_id), context, exception, task_class, attempts)
 
         def add(db: Connection) -> bool:
@@ -239,7 +291,7 @@ class Sql:
             return True
 
         self._change(
-            "add_dead_task", row.id, lambda db, it: self._sql.dead_letter(db, it, row), add
+            "add_dead_task", row.id, lambda db, fence: self._sql.dead_letter(db, fence, row), add
         )
         try:
             self._store.expire(self._clock.now())
@@ -250,20 +302,41 @@ class Sql:
         """Return a page of the dead tasks, oldest first.
 
         A server sends 200 rows at a time, so a longer page may show only a part of a removal.
+
+        Args:
+            limit: The largest number of dead tasks to return, or None for all.
+            offset: The number of dead tasks to skip.
+
+        Raises:
+            Refused: An argument is negative or not an integer.
+            SqlError: The database could not be read.
         """
-        wanted = None if limit is None else whole("limit", limit)
-        skipped = whole("offset", offset)
+        wanted = None if limit is None else check_count("limit", limit)
+        skipped = check_count("offset", offset)
         rows = self._pool.read("list_dead_tasks", lambda db: self._sql.dead(db, wanted, skipped))
         return [dead_task(self.codec, row) for row in rows]
 
     def find_dead_task(self, task_id: str) -> DeadTask | None:
-        """Return the newest dead task with this id."""
+        """Return the newest dead task with this id, or None.
+
+        Raises:
+            Refused: The id is invalid.
+            SqlError: The database could not be read.
+        """
         key = stored_id(task_id)
         rows = self._pool.read("find_dead_task", lambda db: self._sql.newest_dead(db, key))
         return dead_task(self.codec, rows[0]) if rows else None
 
     def remove_dead_tasks(self, task_ids: Iterable[str]) -> int:
-        """Drop every record of these ids, and return how many of the ids had one."""
+        """Drop every record of these ids in one transaction.
+
+        Returns:
+            The number of distinct ids that had a record.
+
+        Raises:
+            Refused: An id is invalid, or `task_ids` is a single string.
+            SqlError: The database has failed. `definite` says whether nothing has changed.
+        """
         if isinstance(task_ids, str):
             raise Refused("task_ids must be a collection of ids; put the one id into a list")
         keys = [stored_id(task_id) for task_id in task_ids]
@@ -272,7 +345,11 @@ class Sql:
         )
 
     def set_running(self, running: bool) -> None:
-        """Say whether the caller runs the tasks that it adds. If not, end its claims (U10)."""
+        """Say whether the caller runs the tasks that it adds. If not, end its claims.
+
+        Raises:
+            SqlError: The claims may not have ended. They then end when they are stale.
+        """
         caller = self._caller()
         with caller.lock:
             was_worker = caller.is_worker
@@ -283,7 +360,17 @@ class Sql:
                 self._stats.count("released", released)
 
     def tick(self, now: float) -> float | None:
-        """Send a heartbeat if one is due, and return when to call again (Q6, D35)."""
+        """Send a heartbeat and free stale claims if that is due, and drop expired dead tasks.
+
+        Args:
+            now: The current time in seconds since the epoch.
+
+        Returns:
+            The time at which to call again.
+
+        Raises:
+            SqlError: The database has failed. `definite` says whether nothing has changed.
+        """
         caller, elapsed = self._caller(), self._clock.elapsed()
         if not caller.is_worker:
             return min(now + self._options.heartbeat_interval, self._store.expire(now))
@@ -292,7 +379,11 @@ class Sql:
         return now + (caller.heartbeat_due - elapsed)
 
     def depth(self) -> Depth:
-        """Return how many tasks are stored and due, and how long the oldest has waited."""
+        """Return how many tasks are stored and due, and how long the oldest has waited.
+
+        Raises:
+            SqlError: The database could not be read.
+        """
         return self._store.depth()
 
     def sync(self) -> None:
@@ -300,11 +391,15 @@ class Sql:
         self._pool.check_open()
 
     def stats(self) -> dict[str, int]:
-        """Return the counters of this object (D33)."""
+        """Return the counters of this object."""
         return {**self._stats.snapshot(), "connections": self._pool.open_count}
 
     def close(self) -> None:
-        """End the claims of the seven methods, and close the connections. It may be repeated."""
+        """End the claims of the seven methods, and close the connections. It may be repeated.
+
+        Raises:
+            SqlError: The claims may not have ended. They then end when they are stale.
+        """
         try:
             with suppress(ClosedError):
                 self.set_running(False)

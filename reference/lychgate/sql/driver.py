@@ -1,4 +1,4 @@
-"""This is the interface between the SQL backend and a database engine.
+"""The interface between the SQL backend and a database engine.
 
 Each statement is written once, with `:name` for values and `{name}` for the fields of `Dialect`,
 which each engine spells in its own way. Only the module of an engine imports its client library.
@@ -43,16 +43,16 @@ def is_readable(fd: int) -> bool:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Dialect:
-    """Holds the parts of statements that differ between engines."""
+    """The parts of statements that differ between engines."""
 
     now: str
-    """This gives the database's time in seconds since the epoch. It is constant in a statement."""
+    """An expression for the seconds since the epoch, which is constant within a statement."""
     location: str
     """The last column of this statement's first row says where a session finds the tasks."""
     lock: str = " FOR UPDATE"
-    """This follows a SELECT, and locks its rows."""
+    """The clause that follows a SELECT and locks its rows."""
     skip: str = " FOR UPDATE SKIP LOCKED"
-    """This does the same, but skips the rows that others have locked."""
+    """The clause that does the same, but skips the rows that others have locked."""
     unless_id: str = " ON CONFLICT (id) DO NOTHING"
     unless_key: str = (
         " ON CONFLICT (task_key) WHERE task_key IS NOT NULL"
@@ -61,15 +61,15 @@ class Dialect:
     or_update: str = " ON CONFLICT (id) DO UPDATE SET"
     by_due: str = ""
     by_slot: str = ""
-    """These two follow the name of the table, and choose an index."""
+    """The two hints that follow the name of the table and choose an index."""
     real: str = "double precision"
-    """This is the type of times in a CAST."""
+    """The type of times in a CAST."""
     lock_dead: str = ""
-    """This statement waits until no other transaction changes the dead tasks."""
+    """A statement that waits until no other transaction changes the dead tasks."""
     returning: bool = True
-    """This says whether an INSERT can return rows."""
+    """Whether an INSERT can return rows."""
     changes_in_with: bool = False
-    """This says whether one statement can make several changes, in a WITH clause."""
+    """Whether one statement can make several changes, in a WITH clause."""
     is_embedded: bool = False
     """If this is set, one connection writes at a time, and none may be open during a fork."""
 
@@ -79,13 +79,13 @@ class Dialect:
 
 
 @lru_cache(maxsize=1024)
-def _spelled(words: Dialect, statement: str) -> str:
-    return re.sub(r"\{(\w+)\}", lambda match: getattr(words, match[1]), statement)
+def _spelled(dialect: Dialect, statement: str) -> str:
+    return re.sub(r"\{(\w+)\}", lambda match: getattr(dialect, match[1]), statement)
 
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """Says what an error of a client library means."""
+    """The meaning of an error of a client library."""
 
     code: str
     text: str
@@ -103,7 +103,7 @@ class Failure:
 
 
 class Connection(Protocol):
-    """This is one session with a database."""
+    """One session with a database."""
 
     def rows(self, statement: str, values: Values = NONE) -> list[Row]:
         """Run a statement, and return its rows."""
@@ -131,7 +131,7 @@ class Driver(Protocol):
     """Connects to one database of one engine."""
 
     name: str
-    words: Dialect
+    dialect: Dialect
     deadline: float
     """No statement waits for longer than this many seconds."""
 
@@ -183,7 +183,7 @@ def without_secrets(parts: SplitResult, names: frozenset[str] = frozenset()) -> 
     """Return a server's URL for a message. It says where the server is, and not who logs in."""
     host = parts.netloc.rpartition("@")[2]
     wanted = _PLACES | names
-    kept = "&".join(it for it in parts.query.split("&") if it.partition("=")[0] in wanted)
+    kept = "&".join(pair for pair in parts.query.split("&") if pair.partition("=")[0] in wanted)
     return f"{parts.scheme}://{host}{parts.path}{'?' if kept else ''}{kept}"
 
 
@@ -208,7 +208,7 @@ _SERVER_URL = re.compile(
     rf"\w+://(?:[^@/?#\[\]\s]*@)?{_HOST}(?:,{_HOST})*(?:/[^@/?#=\s]*)?"
     rf"(?:\?{_PARAMETER}(?:&{_PARAMETER})*)?"
 )
-"""This matches user, hosts, database and parameters, if none contains an unescaped separator."""
+"""Matches user, hosts, database and parameters, if none contains an unescaped separator."""
 
 UNREADABLE_URL = (
     "this URL cannot be read, and is not shown because it may contain a password: "
@@ -218,6 +218,6 @@ UNREADABLE_URL = (
 _PLACES = frozenset(
     {"host", "hostaddr", "port", "dbname", "service", "options", "unix_socket", "read_default_file"}
 )
-"""These parameters of a URL say where the tables are, so a message may show them."""
+"""The parameters of a URL that say where the tables are, and that a message may show."""
 _LOGIN = frozenset({"user", "sslmode", "sslrootcert", "ssl_ca"})
 """A suggested command keeps these too, so that it trusts no other server than the program does."""

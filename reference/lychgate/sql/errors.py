@@ -30,7 +30,7 @@ class SqlError(LychgateError):
 
 
 class SchemaError(LychgateError):
-    """The tables are missing or have another version, and nothing was changed (Q3).
+    """The tables are missing or have another version, and nothing was changed.
 
     Run `lychgate sql apply`, or upgrade lychgate if the tables are newer.
     """

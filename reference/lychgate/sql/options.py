@@ -18,7 +18,7 @@ CONNECT_TIMEOUT_S = 10
 
 @dataclass(frozen=True, slots=True)
 class SqlOptions:
-    """Holds the numeric options, and checks that they fit together. Times are in seconds."""
+    """The numeric options, which must fit together. Times are in seconds."""
 
     batch_size: int
     claim_interval: float

@@ -77,7 +77,7 @@ class Lane(enum.Enum):
 
 @dataclass(slots=True)
 class _Connections:
-    """Holds the connections of one lane."""
+    """The connections of one lane."""
 
     size: int
     in_use: int = 0
@@ -109,7 +109,7 @@ class Pool:
         self._size = size
         self._pid = pid
         self._threads = threads
-        self._is_embedded = driver.words.is_embedded
+        self._is_embedded = driver.dialect.is_embedded
         self._closed = False
         self._start()
         if self._is_embedded and isinstance(threads, OsThreads):  # Simulated threads never fork.
@@ -118,7 +118,9 @@ class Pool:
     def _start(self) -> None:
         self._has_inherited = is_inherited(self.driver.shown)
         self._free = self._threads.condition()  # This lock guards the following fields.
-        self._lanes = {it: _Connections(1 if it is Lane.WRITER else self._size) for it in Lane}
+        self._lanes = {
+            lane: _Connections(1 if lane is Lane.WRITER else self._size) for lane in Lane
+        }
         self._borrowers: list[_Borrower] = []
         self._resting = False
         self._born = self._pid()
@@ -138,7 +140,7 @@ class Pool:
         with self._free:
             self._resting = True
             lanes = self._lanes.values()
-            self._free.wait_for(lambda: not any(it.in_use for it in lanes), _FORK_WAIT_S)
+            self._free.wait_for(lambda: not any(lane.in_use for lane in lanes), _FORK_WAIT_S)
         self.close_idle()
 
     def go_on(self) -> None:

@@ -20,6 +20,7 @@ from lychgate.records import (
     DeadTask,
     Undecodable,
     as_number,
+    check_count,
     check_id,
     checked_time,
     decode_value,
@@ -29,7 +30,6 @@ from lychgate.records import (
     id_text,
     public_name,
     traceback_of,
-    whole,
 )
 from lychgate.sql.driver import Row
 from lychgate.store import NewTask
@@ -47,7 +47,7 @@ class Payload(NamedTuple):
 
 
 class NewRow(NamedTuple):
-    """Holds a task that is to be added. `due_at` is `publish_at` by the database's clock."""
+    """A task that is to be added. `due_at` is `publish_at` by the database's clock."""
 
     id: str
     key: str | None
@@ -58,7 +58,7 @@ class NewRow(NamedTuple):
 
 
 class Clocks(NamedTuple):
-    """Holds a time of the database, and the caller's times before and after it has asked for it."""
+    """A time of the database, and the caller's times before and after it has asked for it."""
 
     before: float
     database: float
@@ -79,7 +79,7 @@ class Clocks(NamedTuple):
 
 
 class TaskRow(NamedTuple):
-    """Holds a claimed task as it is stored."""
+    """A claimed task as it is stored."""
 
     id: str
     token: int
@@ -90,7 +90,7 @@ class TaskRow(NamedTuple):
 
 
 class DeadRow(NamedTuple):
-    """Holds a dead task that is to be added. Without `failed_at`, the database sets the time."""
+    """A dead task that is to be added. Without `failed_at`, the database sets the time."""
 
     id: str
     task_class: str
@@ -181,7 +181,7 @@ def dead_row(
     """Return the row that `add_dead_task` stores. Raises Refused."""
     failure, message = describe_error(exception)
     name, data = encoded(codec, context)
-    if whole("attempts", attempts) > _INT_MAX:
+    if check_count("attempts", attempts) > _INT_MAX:
         raise Refused(f"attempts must be at most {_INT_MAX}")
     return DeadRow(
         id=key,

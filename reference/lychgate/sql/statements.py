@@ -36,7 +36,7 @@ DEAD_COLUMNS = (
 
 
 class Fence(NamedTuple):
-    """This identifies one claim."""
+    """The identity of one claim, with its fencing token."""
 
     id: str
     owner: str
@@ -81,16 +81,16 @@ SELECT claimed.* FROM ended LEFT JOIN claimed ON true"""
 class Statements:
     """Sends the statements in the dialect of one engine."""
 
-    def __init__(self, words: Dialect) -> None:
-        self._words = words
-        self._say = words.spelled
+    def __init__(self, dialect: Dialect) -> None:
+        self._dialect = dialect
+        self._in_dialect = dialect.spelled
 
     # The following methods add tasks.
 
     @property
     def time(self) -> str:
         """Return the statement that reads the database's clock."""
-        return self._say("SELECT {now} AS database_time")
+        return self._in_dialect("SELECT {now} AS database_time")
 
     def with_due_times(
         self, db: Connection, rows: Sequence[NewRow], now: Callable[[], float]
@@ -108,17 +108,17 @@ class Statements:
         transaction of the duplicate has committed.
         """
         if row.key is None:
-            return [self._say(_INSERT + "{unless_id}")]
-        if self._words.returning:
-            return [self._say(_INSERT + "{unless_key} RETURNING id")]
+            return [self._in_dialect(_INSERT + "{unless_id}")]
+        if self._dialect.returning:
+            return [self._in_dialect(_INSERT + "{unless_key} RETURNING id")]
         waiting = "SELECT id FROM lychgate_tasks WHERE key_or_id = CONCAT('a', :key) FOR UPDATE"
-        return [self._say(_INSERT + "{unless_key}"), waiting]
+        return [self._in_dialect(_INSERT + "{unless_key}"), waiting]
 
     def put(self, db: Connection, rows: Sequence[NewRow]) -> list[str]:
         """Add tasks. For each, return its id, or that of the waiting task that has its key."""
         if all(row.key is None for row in rows):
             for request in _requests(rows):
-                db.change_each(self._say(_INSERT + "{unless_id}"), request)
+                db.change_each(self._in_dialect(_INSERT + "{unless_id}"), request)
             return [row.id for row in rows]
         ids = []
         for row in rows:
@@ -132,7 +132,7 @@ class Statements:
         if not self.delete_unclaimed(db, row.id):
             return False
         # If another caller inserts the same id first, the pool repeats this transaction.
-        db.change(self._say(_INSERT), row._asdict())
+        db.change(self._in_dialect(_INSERT), row._asdict())
         return True
 
     # The following methods begin claims.
@@ -140,19 +140,19 @@ class Statements:
     def has_work(self, db: Connection, owner: str, slot: int | None) -> bool:
         """Return True if the slot holds a claim, or a task is due. This locks nothing."""
         look = f"SELECT EXISTS (SELECT 1 FROM {_SLOT}) OR EXISTS (SELECT 1 FROM {_DUE_TASKS})"
-        return bool(db.rows(self._say(look), {"owner": owner, "slot": slot})[0][0])
+        return bool(db.rows(self._in_dialect(look), {"owner": owner, "slot": slot})[0][0])
 
     def renew(self, db: Connection, owner: str, slot: int) -> list[TaskRow]:
         """Return the claim that a slot holds, with a new lease."""
         values = {"owner": owner, "slot": slot}
-        rows = db.rows(self._say(f"SELECT {_TASK} FROM {_SLOT}{{lock}}"), values)
+        rows = db.rows(self._in_dialect(f"SELECT {_TASK} FROM {_SLOT}{{lock}}"), values)
         self._set(db, "claimed_at = {now}", [row[0] for row in rows])
         return [task_row(row) for row in rows]
 
     def claim(self, db: Connection, owner: str, slot: int | None, count: int = 1) -> list[TaskRow]:
         """Claim the oldest due tasks, and free their keys (Q5)."""
         due = f"SELECT {_TASK} FROM {_DUE_TASKS} ORDER BY due_at, id LIMIT {count}{{skip}}"
-        rows = [task_row(row) for row in db.rows(self._say(due))]
+        rows = [task_row(row) for row in db.rows(self._in_dialect(due))]
         self._set(db, _CLAIMED, [row.id for row in rows], owner=owner, slot=slot)
         return [row._replace(token=row.token + 1) for row in rows]
 
@@ -188,7 +188,7 @@ class Statements:
         self, db: Connection, fence: Fence, slot: int
     ) -> tuple[bool, list[TaskRow]]:
         """Do `delete` and, if it succeeds, `claim`, in one statement. Only PostgreSQL can."""
-        rows = db.rows(self._say(_DELETE_AND_CLAIM), {**fence._asdict(), "slot": slot})
+        rows = db.rows(self._in_dialect(_DELETE_AND_CLAIM), {**fence._asdict(), "slot": slot})
         return bool(rows), [task_row(row) for row in rows if row[0] is not None]
 
     def dead_letter(self, db: Connection, fence: Fence, row: DeadRow) -> bool:
@@ -202,12 +202,12 @@ class Statements:
     ) -> bool:
         update = f"UPDATE lychgate_tasks SET codec = :codec, serialized_task = :data, {changes}"
         values = {**values, **fence._asdict(), **payload._asdict()}
-        return db.change(self._say(f"{update} WHERE {_FENCE}"), values) == 1
+        return db.change(self._in_dialect(f"{update} WHERE {_FENCE}"), values) == 1
 
     def delete_unclaimed(self, db: Connection, task_id: str) -> bool:
         """Delete a task if there is one. Return False, and keep it, if it is claimed."""
         values = {"id": task_id}
-        owner = self._say("SELECT owner_id FROM lychgate_tasks WHERE id = :id{lock}")
+        owner = self._in_dialect("SELECT owner_id FROM lychgate_tasks WHERE id = :id{lock}")
         found = db.rows(owner, values)
         if found == [(None,)]:
             db.change("DELETE FROM lychgate_tasks WHERE id = :id", values)
@@ -217,10 +217,10 @@ class Statements:
 
     def beat(self, db: Connection, owner: str, lease: float) -> None:
         row = "lychgate_workers VALUES (:owner, {now}, :lease){or_update} heartbeat_at = {now}"
-        db.change(self._say(f"INSERT INTO {row}"), {"owner": owner, "lease": lease})
+        db.change(self._in_dialect(f"INSERT INTO {row}"), {"owner": owner, "lease": lease})
 
     def has_overdue(self, db: Connection, stale: float) -> bool:
-        return bool(db.rows(self._say(f"{_OVERDUE} LIMIT 1"), {"stale": stale}))
+        return bool(db.rows(self._in_dialect(f"{_OVERDUE} LIMIT 1"), {"stale": stale}))
 
     def sweep(self, db: Connection, stale: float, patience: float) -> int:
         """Mark the overdue claims, and interrupt those marked for `patience` seconds.
@@ -228,7 +228,7 @@ class Statements:
         After an outage every claim is overdue, and the delay lets living workers report back.
         Return the number of interrupted claims.
         """
-        overdue = db.rows(self._say(_OVERDUE + "{skip}"), {"stale": stale})
+        overdue = db.rows(self._in_dialect(_OVERDUE + "{skip}"), {"stale": stale})
         self._set(db, "overdue_since = {now}", [task for task, age in overdue if age is None])
         dead = [task for task, age in overdue if age is not None and age >= patience]
         self._set(db, f"{_UNCLAIMED}, interruptions = interruptions + 1", dead)
@@ -236,11 +236,11 @@ class Statements:
 
     def gone_workers(self, db: Connection, stale: float) -> list[str]:
         """Return the workers that are silent and have no claims."""
-        rows = db.rows(self._say(f"SELECT id FROM {_GONE_WORKERS}"), {"stale": stale})
+        rows = db.rows(self._in_dialect(f"SELECT id FROM {_GONE_WORKERS}"), {"stale": stale})
         return [owner for (owner,) in rows]
 
     def forget(self, db: Connection, owner: str, stale: float) -> int:
-        forget = self._say(f"DELETE FROM {_GONE_WORKERS} AND id = :owner")
+        forget = self._in_dialect(f"DELETE FROM {_GONE_WORKERS} AND id = :owner")
         return db.change(forget, {"owner": owner, "stale": stale})
 
     def leave(self, db: Connection, owner: str, interruptions: int) -> int:
@@ -249,12 +249,12 @@ class Statements:
         db.change("DELETE FROM lychgate_workers WHERE id = :owner", values)
         changes = f"{_UNCLAIMED}, interruptions = interruptions + :count"
         end = f"UPDATE lychgate_tasks{{by_slot}} SET {changes} WHERE owner_id = :owner"
-        return db.change(self._say(end), values)
+        return db.change(self._in_dialect(end), values)
 
     def _set(self, db: Connection, changes: str, ids: Sequence[str], **values: object) -> None:
         for names, listed in _lists(ids):
             update = f"UPDATE lychgate_tasks SET {changes} WHERE id IN ({names})"
-            db.change(self._say(update), {**values, **listed})
+            db.change(self._in_dialect(update), {**values, **listed})
 
     # The following methods count tasks.
 
@@ -264,7 +264,7 @@ class Statements:
         SELECT (SELECT count(*) FROM (SELECT 1 FROM {_DUE_TASKS} LIMIT :limit) AS due)
              + (SELECT count(*) FROM (SELECT 1 FROM lychgate_tasks{{by_slot}}
                                       WHERE owner_id IS NOT NULL LIMIT :limit) AS claimed)"""
-        return min(int(db.rows(self._say(count), {"limit": limit})[0][0]), limit)
+        return min(int(db.rows(self._in_dialect(count), {"limit": limit})[0][0]), limit)
 
     def depth(self, db: Connection, lease: float) -> Row:
         """Count the tasks. One whose claim is overdue has waited since its worker fell silent.
@@ -278,14 +278,14 @@ class Statements:
         FROM (SELECT owner_id, due_at, COALESCE(lease, :lease) AS lease,
                 CASE WHEN heartbeat_at > claimed_at THEN heartbeat_at ELSE claimed_at END AS seen
               FROM lychgate_tasks LEFT JOIN lychgate_workers AS w ON w.id = owner_id) AS tasks"""
-        return db.rows(self._say(count), {"lease": lease})[0]
+        return db.rows(self._in_dialect(count), {"lease": lease})[0]
 
     # The following methods are about dead tasks.
 
     def lock_dead(self, db: Connection) -> None:
         """Make changes of the dead tasks take turns, so that their numbers are in commit order."""
-        if self._words.lock_dead:
-            db.rows(self._words.lock_dead)
+        if self._dialect.lock_dead:
+            db.rows(self._dialect.lock_dead)
 
     def add_dead(self, db: Connection, row: DeadRow) -> None:
         self.lock_dead(db)
@@ -293,14 +293,14 @@ class Statements:
         INSERT INTO lychgate_dead_tasks ({DEAD_COLUMNS})
         VALUES (:id, :task_class, :attempts, :data, :codec, :failure_class, :failure_message,
                 COALESCE(CAST(:failed_at AS {{real}}), {{now}}), :enqueued_at, :traceback)"""
-        db.change(self._say(insert), row._asdict())
+        db.change(self._in_dialect(insert), row._asdict())
 
     def dead(self, db: Connection, limit: int | None, offset: int) -> list[Row]:
         """Return a page of the dead tasks, oldest first."""
-        most = 2**62
+        unlimited = 2**62
         page = f"SELECT id, {DEAD_COLUMNS} FROM lychgate_dead_tasks WHERE id > :last ORDER BY id"
         found: list[Row] = []
-        last, skip, left = -most, min(offset, most), most if limit is None else limit
+        last, skip, left = -unlimited, min(offset, unlimited), unlimited if limit is None else limit
         while left > 0:
             values = {"last": last, "n": min(left, MANY), "skip": skip}
             rows = db.rows(f"{page} LIMIT :n OFFSET :skip", values)
@@ -320,7 +320,7 @@ class Statements:
         found: set[str] = set()
         for names, listed in _lists(sorted(set(task_ids), key=as_text)):
             records = f"lychgate_dead_tasks WHERE task_id IN ({names})"
-            rows = db.rows(self._say(f"SELECT task_id FROM {records}{{lock}}"), listed)
+            rows = db.rows(self._in_dialect(f"SELECT task_id FROM {records}{{lock}}"), listed)
             found.update(task_id for (task_id,) in rows)
             db.change(f"DELETE FROM {records}", listed)
         return found
@@ -331,10 +331,12 @@ class Statements:
         Return their number, and the age of the oldest that is left.
         """
         old = "SELECT id FROM lychgate_dead_tasks WHERE failed_at <= {now} - :period"
-        rows = db.rows(self._say(f"{old} LIMIT {EXPIRED_MAX}{{skip}}"), {"period": period})
+        rows = db.rows(self._in_dialect(f"{old} LIMIT {EXPIRED_MAX}{{skip}}"), {"period": period})
         for names, listed in _lists([number for (number,) in rows]):
             db.change(f"DELETE FROM lychgate_dead_tasks WHERE id IN ({names})", listed)
-        ((age,),) = db.rows(self._say("SELECT {now} - MIN(failed_at) FROM lychgate_dead_tasks"))
+        ((age,),) = db.rows(
+            self._in_dialect("SELECT {now} - MIN(failed_at) FROM lychgate_dead_tasks")
+        )
         return len(rows), None if age is None else float(age)
 
 

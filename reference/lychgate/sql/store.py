@@ -57,8 +57,8 @@ class SqlStore:
         self.lease = float(options.stale_threshold)
         self.poll_interval = float(options.claim_interval)
         self._pool = pool
-        self._words = pool.driver.words
-        self._sql = Statements(self._words)
+        self._dialect = pool.driver.dialect
+        self._sql = Statements(self._dialect)
         self._options = options
         self._codec = codec
         self._clock = clock
@@ -76,7 +76,7 @@ class SqlStore:
             lane=Lane.KEYS if has_key else Lane.MAIN,
             single=len(rows) == 1 and len(self._sql.insertion(rows[0])) == 1,
         )
-        return [Receipt(shown(it), it == row.id) for it, row in zip(ids, rows, strict=True)]
+        return [Receipt(shown(key), key == row.id) for key, row in zip(ids, rows, strict=True)]
 
     def put_within(self, transaction: Any, task: NewTask) -> Receipt:
         step = next(steps := self._insertion(transaction, task))
@@ -111,7 +111,7 @@ class SqlStore:
                 raise Refused("this connection has no transaction open; begin one, and enqueue")
         except AttributeError:
             raise Refused(f"transaction must be a connection to {pool.driver.shown}") from None
-        theirs = as_text(_value((yield self._words.location, NONE)))
+        theirs = as_text(_value((yield self._dialect.location, NONE)))
         # Our own location changes when the server restarts or fails over, so we ask again.
         if theirs != pool.location and theirs != pool.read("locate", self.locate):
             raise Refused(
@@ -130,7 +130,7 @@ class SqlStore:
 
     def locate(self, db: Connection) -> str:
         """Read and remember where our own sessions find the tasks."""
-        self._pool.location = as_text(_value(db.rows(self._words.location)))
+        self._pool.location = as_text(_value(db.rows(self._dialect.location)))
         return self._pool.location
 
     def claim(self, slot: Slot) -> Claim | None:
@@ -153,7 +153,7 @@ class SqlStore:
 
     def finish_and_claim(self, claim: Claim, outcome: Outcome) -> tuple[bool, Claim | None]:
         end, slot = self._ending(claim, outcome), claim.slot
-        single = isinstance(outcome, Done) and self._words.changes_in_with
+        single = isinstance(outcome, Done) and self._dialect.changes_in_with
 
         def work(db: Connection) -> tuple[bool, list[TaskRow]]:
             if single:
