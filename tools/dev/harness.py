@@ -1,4 +1,4 @@
-"""Starts the harness of model_tests/ as a process, because no tool may import the tests."""
+"""Calls into the harness of model_tests/, through a process because no tool may import tests."""
 
 from __future__ import annotations
 

@@ -30,10 +30,12 @@ CAUGHT, MISSED, NOT_TRIED = "caught", "MISSED", "not tried"
 
 
 class Result(NamedTuple):
+    """The verdict on one mutant."""
+
     name: str
     verdict: str
     detail: str
-    """This is the note `suite` of a mutant that was caught, or else the reason for the verdict."""
+    """The note `suite` of a mutant that was caught, or else the reason for the verdict."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -46,17 +48,21 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     noted = trial.suite_mutants()
-    known = {name: it for name, it in catalogue().items() if it.backend} if args.search else noted
-    names = [named("mutant", it, known).name for it in args.names] or list(noted)
+    known = (
+        {name: mutant for name, mutant in catalogue().items() if mutant.backend}
+        if args.search
+        else noted
+    )
+    names = [named("mutant", name, known).name for name in args.names] or list(noted)
     results: list[Result] = []
     with Progress("trying", len(names), "mutants") as progress:
         for result in each(names, partial(_try, searches=args.search), args.jobs, None):
             results.append(result)
             progress.update(len(results), result.name)
-    counts = Counter(it.verdict for it in results)
+    counts = Counter(result.verdict for result in results)
     left_out = [] if args.names else sorted(catalogue().keys() - noted.keys())
     if args.json:
-        mutants = [it._asdict() for it in sorted(results)]
+        mutants = [result._asdict() for result in sorted(results)]
         print_json({"counts": counts, "mutants": mutants, "left_out": left_out})
     else:
         print(table(("mutant", "verdict", "kind, scenario and effect"), sorted(results)))
@@ -69,6 +75,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _try(name: str, searches: bool) -> Result:
+    """Run the suite on a mutant: the scenario that should catch it, or all if `searches`."""
     mutant = catalogue()[name]
     if program := trial.missing_program(mutant):
         return Result(name, NOT_TRIED, f"{program} is not installed")

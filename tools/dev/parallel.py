@@ -1,4 +1,4 @@
-"""Applies a function to a list of names, in this process or in several, within a time budget."""
+"""A parallel, unordered map with a time budget."""
 
 from __future__ import annotations
 
@@ -35,5 +35,5 @@ def each(
             if not running:
                 return
             done, running = wait(running, return_when=FIRST_COMPLETED)
-            for one in done:
-                yield one.result()
+            for future in done:
+                yield future.result()

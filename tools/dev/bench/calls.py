@@ -1,4 +1,4 @@
-"""Times durable calls of `Disk`, next to the bare system calls and to other stores.
+"""Benchmarks of the durable calls of `Disk`, next to bare system calls and to other stores.
 
 Every call is durable when it returns. The other stores use SQLite with its write-ahead log and
 `synchronous=FULL`, so each of their calls makes one fsync, as a lone caller of `add_task` does.
@@ -95,18 +95,18 @@ def _huey(directory: Path) -> Iterator[Call]:
 
 def _seconds_a_call(call: Call, threads: int, count: int) -> float:
     """Spread about `count` calls over the threads, and divide the time by the number of calls."""
-    each = max(1, count // threads)
+    calls_per_thread = max(1, count // threads)
     start: list[float] = []
     ready = threading.Barrier(threads, lambda: start.append(time.perf_counter()))
 
     def work(thread: int) -> None:
         ready.wait()
-        for _ in range(each):
+        for _ in range(calls_per_thread):
             call()
 
     with ThreadPoolExecutor(threads) as pool:
         list(pool.map(work, range(threads)))
-        return (time.perf_counter() - start[0]) / (each * threads)
+        return (time.perf_counter() - start[0]) / (calls_per_thread * threads)
 
 
 def rows(directory: Path, count: int) -> Iterator[Row]:

@@ -1,4 +1,4 @@
-"""Compares two *sides* for `./dev bench`. A side does some work, and returns the seconds it took.
+"""The comparison of two *sides*, each of which does some work and returns the seconds it took.
 
 The sides take turns in rounds, and the ratio is the median over the rounds, so a load that comes
 and goes slows down both. A side does its preparation before it starts its clock.
@@ -18,7 +18,7 @@ ROUNDS = 5
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """A row compares lychgate with one peer. A ratio above 1 means that lychgate is faster."""
+    """The rates of lychgate and of one peer. A ratio above 1 means that lychgate is faster."""
 
     what: str
     concurrency: int

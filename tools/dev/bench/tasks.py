@@ -1,4 +1,4 @@
-"""Times tasks from enqueue to stored outcome, next to other queues.
+"""Benchmarks of tasks from enqueue to stored outcome, next to other queues.
 
 One caller enqueues tasks that do nothing, one at a time. Then one worker runs them all. Every
 enqueue is durable when it returns, and every commit is fsynced. The peers do different work:
@@ -29,15 +29,16 @@ from lychgate_tools.sql_server import PostgresServer
 
 
 def _nothing() -> None:
-    """This is the task."""
+    """Do nothing, so that only the queue is measured."""
 
 
 async def _nothing_async() -> None:
-    """This is the task of procrastinate, which is built on asyncio."""
+    """Do nothing in a coroutine, because procrastinate is built on asyncio."""
 
 
 @contextmanager
 def _lychgate(place: str, concurrency: int, count: int) -> Iterator[Side]:
+    """Yield a function that times `count` tasks. `place` is a directory or a database URL."""
     tasks = Registry()
     tasks.task(name="nothing")(_nothing)
     if "://" in place:
@@ -56,6 +57,7 @@ def _lychgate(place: str, concurrency: int, count: int) -> Iterator[Side]:
 
 @contextmanager
 def _huey(path: str, concurrency: int, count: int) -> Iterator[Side]:
+    """Yield a function that times `count` tasks in huey, on SQLite."""
     huey = import_module("huey").SqliteHuey(filename=path, fsync=True)
     enqueue = huey.task()(_nothing)
 
@@ -75,6 +77,7 @@ def _huey(path: str, concurrency: int, count: int) -> Iterator[Side]:
 
 @contextmanager
 def _procrastinate(url: str, concurrency: int, count: int) -> Iterator[Side]:
+    """Yield a function that times `count` tasks in procrastinate, on PostgreSQL."""
     module = import_module("procrastinate")
     app = module.App(connector=module.PsycopgConnector(conninfo=url, max_size=concurrency + 4))
     task = app.task(name="nothing")(_nothing_async)
@@ -99,6 +102,7 @@ def _procrastinate(url: str, concurrency: int, count: int) -> Iterator[Side]:
 
 @contextmanager
 def _pgqueuer(url: str, concurrency: int, count: int, is_limited: bool = True) -> Iterator[Side]:
+    """Yield a function that times `count` tasks in pgqueuer, on PostgreSQL."""
     module = import_module("pgqueuer")
     # The peer is much slower through psycopg. asyncpg reads a URL in another way.
     parts = import_module("psycopg.conninfo").conninfo_to_dict(url)

@@ -1,4 +1,4 @@
-"""Reads the written parts of the chapters, which are the TOML files in `text/`."""
+"""The hand-written parts of the chapters, which are the TOML files in `text/`."""
 
 from __future__ import annotations
 
@@ -21,18 +21,18 @@ _TEXT = Path(__file__).with_name("text")
 
 @dataclass(frozen=True)
 class Switch:
-    """One way to break a step, in the specification and in the code alike."""
+    """A deliberate bug in one step, in both TLA+ and the code, that a reader can turn on."""
 
     name: str
     label: str
     effect: str
-    """These sentences say what goes wrong, and why."""
+    """Sentences that say what goes wrong, and why."""
     mutant: Mutant
-    """This patch of the core lacks the step. Its note `suite` says how the suite catches it."""
+    """The patch of the core that lacks the step. Its note `suite` says how the suite catches it."""
     no_scenario: str = ""
-    """These sentences say why the conformance suite cannot catch the patch."""
+    """Sentences that say why the conformance suite cannot catch the patch."""
     machine_model: str = ""
-    """If this names a correct model, the switch shows how the Hypothesis machine fails on it."""
+    """A correct model on which the chapter shows the Hypothesis machine failing, if any."""
 
     @property
     def model(self) -> str:
@@ -50,6 +50,7 @@ class Switch:
 
     @property
     def path(self) -> str:
+        """Return the path of the module that the mutant edits."""
         [module] = self.mutant.places
         return f"reference/{module.replace('.', '/')}.py"
 
@@ -66,14 +67,14 @@ class Switch:
 
 @dataclass(frozen=True)
 class ChapterStep:
-    """One step of the story that a chapter tells. `evidence.story` explains the notation."""
+    """One step of a chapter's example run, its *story*. `evidence.story` explains the notation."""
 
     action: str
     sentence: str
     before: Sequence[str] = ()
-    """These actions happen first, and the chapter does not talk about them."""
+    """The actions that happen first, and that the chapter does not talk about."""
     code: Sequence[str] = ()
-    """Each entry is "FILE FUNCTION" of the core, and may end with the text of a line to mark."""
+    """Excerpts of the core, each as "FILE FUNCTION" and perhaps the text of a line to mark."""
     switch: str = ""
 
     @property
@@ -103,13 +104,15 @@ class Exercise:
 
 @dataclass(frozen=True)
 class Chapter:
+    """A page of "How it works": prose, the steps of an example run, and an exercise."""
+
     name: str
     title: str
     before: str
-    """This Markdown comes before the steps, and `after` follows them."""
+    """The Markdown before the steps. `after` follows them."""
     after: str
     files: Sequence[str]
-    """The pictures show the files whose names begin with one of these texts."""
+    """The prefixes of the names of the files that the pictures show."""
     steps: Sequence[ChapterStep]
     exercise: Exercise
 
@@ -132,6 +135,7 @@ class Chapter:
 
 @cache
 def chapters() -> tuple[Chapter, ...]:
+    """Read all chapters from their TOML files, in order."""
     found = []
     for path in sorted(_TEXT.glob("[0-9]*.toml")):
         fields = _read(path)

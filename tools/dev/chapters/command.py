@@ -25,8 +25,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
+    """Record the outdated results of TLC and Hypothesis again, and write all chapters."""
     needed = {*evidence.tlc_tasks(), *evidence.machine_switches()}
-    entries = {name: it for name, it in evidence.load().items() if name in needed and not args.all}
+    entries = {
+        name: entry for name, entry in evidence.load().items() if name in needed and not args.all
+    }
     outdated = evidence.outdated(entries)
     with Progress("recording", len(outdated), "results") as progress:
         for done, (name, record) in enumerate(outdated.items()):

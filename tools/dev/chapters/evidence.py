@@ -1,4 +1,4 @@
-"""Asks TLC and Hypothesis for what the chapters show, and keeps it in `evidence.json`.
+"""The results of TLC and Hypothesis that the chapters show, cached in `evidence.json`.
 
 TLC computes the states of each story, in the correct design and in each broken one. The file keeps
 a digest of TLC's input next to each result, so a test can tell without Java whether the
@@ -58,7 +58,7 @@ def save(entries: dict[str, Entry]) -> None:
 
 def machine_switches() -> dict[str, Switch]:
     """Return the switches that show a failure of the Hypothesis machine."""
-    return {name: it for name, it in switches().items() if it.machine_model}
+    return {name: switch for name, switch in switches().items() if switch.machine_model}
 
 
 def outdated(entries: dict[str, Entry]) -> dict[str, Callable[[], Entry]]:
@@ -68,8 +68,8 @@ def outdated(entries: dict[str, Entry]) -> dict[str, Callable[[], Entry]]:
         if entries.get(name, {}).get("digest") != _digest(task):
             stale[name] = partial(run_tlc, task)
     examples = [
-        (it.mutant.name, it.machine_model, entries.get(name, {}).get("steps", []))
-        for name, it in machine_switches().items()
+        (switch.mutant.name, switch.machine_model, entries.get(name, {}).get("steps", []))
+        for name, switch in machine_switches().items()
     ]
     errors = harness.ask("replay", examples=examples)
     for name, (bug, model, _), error in zip(machine_switches(), examples, errors, strict=True):
@@ -93,7 +93,7 @@ def tlc_tasks() -> dict[str, TlcTask]:
 
 
 def story(chapter: Chapter, switch: Switch | None = None) -> TlcTask:
-    """Return a model whose only behaviour is the story of a chapter.
+    """Return a model whose only behaviour is the example run of a chapter, its *story*.
 
     An action of a story is TLA+, in which A and B are callers. "A until Write" lets A take steps
     until Write is its next one or it must wait, and "A until done" lets it finish its call.
@@ -138,15 +138,18 @@ def run_tlc(task: TlcTask) -> Entry:
     states: list[dict[str, str]] = []
     before: dict[str, Any] = {}
     for state in verdict.trace:
-        changed = {name: render(it) for name, it in state.values.items() if before.get(name) != it}
+        changed = {
+            name: render(value) for name, value in state.values.items() if before.get(name) != value
+        }
         states.append({"action": state.action, **changed})
         before = state.values
     return {"digest": _digest(task), "violated": verdict.violated, "states": states}
 
 
 def behaviour(entry: Entry) -> Behaviour:
+    """Rebuild the full states of a TLC trace from an entry, which stores only their changes."""
     states: list[dict[str, Any]] = [{}]
     for changes in entry["states"]:
         values = {name: parse(text) for name, text in changes.items() if name != "action"}
         states.append(states[-1] | values)
-    return Behaviour(states[1:], [it["action"] for it in entry["states"][1:]])
+    return Behaviour(states[1:], [state["action"] for state in entry["states"][1:]])

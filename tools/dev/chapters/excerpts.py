@@ -1,4 +1,4 @@
-"""Cuts the lines that a chapter shows out of the core."""
+"""The excerpts of the core that a chapter shows."""
 
 from __future__ import annotations
 
@@ -24,12 +24,18 @@ def function(entry: str, step: str) -> Excerpt:
     """
     file, name, *text = entry.split(maxsplit=2)
     path = f"{CORE}/{file}"
-    found = [it for its_name, it in sources.functions(path, source(path)) if its_name == name]
+    found = [
+        excerpt
+        for function_name, excerpt in sources.functions(path, source(path))
+        if function_name == name
+    ]
     if len(found) != 1:
         raise _does_not_fit(entry, f"{path} has {len(found)} functions named {name}")
     [whole] = found
     pattern = re.escape(text[0]) if text else rf"  # (\w+, )*{step}(, \w+)*$"
-    marked = {at for at, line in enumerate(whole.lines, whole.first) if re.search(pattern, line)}
+    marked = {
+        number for number, line in enumerate(whole.lines, whole.first) if re.search(pattern, line)
+    }
     if not marked:
         raise _does_not_fit(entry, f"no line of {name} belongs to {step}")
     return replace(whole, marked=frozenset(marked))
@@ -44,17 +50,18 @@ def _does_not_fit(entry: str, reason: str) -> UserError:
 
 
 def gap(switch: Switch) -> list[Excerpt]:
-    """Return the lines that a switch removes and adds, with a few lines around them."""
+    """Return the lines that a deliberate bug removes and adds, with a few lines around them."""
     correct = dict(sources.functions(switch.path, source(switch.path)))
     broken = dict(sources.functions(switch.path, switch.source()))
     return [
-        _near_changes(sources.changed(whole, [it for it in broken[name].lines if it.strip()]))
+        _near_changes(sources.changed(whole, [line for line in broken[name].lines if line.strip()]))
         for name, whole in correct.items()
         if whole.lines != broken[name].lines
     ]
 
 
 def _near_changes(whole: Excerpt) -> Excerpt:
+    """Trim an excerpt to its changed lines and `CONTEXT_LINES` around them."""
     changed = [*whole.removed, *(after for after, _ in whole.added)]
     first, last = max(whole.first, min(changed) - CONTEXT_LINES), max(changed) + CONTEXT_LINES
     lines = whole.lines[first - whole.first : last - whole.first + 1]

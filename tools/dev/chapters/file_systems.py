@@ -1,4 +1,4 @@
-"""Finds out on which file systems a counterexample of TLC can happen.
+"""The file systems on which a counterexample of TLC can happen.
 
 The specification allows whatever POSIX allows. So we make the system calls of a counterexample on a
 simulated disk, and ask the model of each real file system what a power cut may then leave. These
@@ -20,7 +20,7 @@ from lychgate_tools.page.from_dead_letter import Behaviour, breaks_a_guarantee
 
 _NAMES = {"ext4": "ext4", "xfs": "XFS", "btrfs": "Btrfs"}
 _RECORD_SIZES = {100: "", BLOCK_BYTES: ", but only if a record ends exactly at the end of a page"}
-"""We try each of these sizes in turn, and name the condition of the first that shows the damage."""
+"""The record sizes to try in turn, each with the condition to name if it shows the damage."""
 _EVERYWHERE = "This can happen on every file system, even without a power cut."
 
 
@@ -32,9 +32,9 @@ def where(behaviour: Behaviour, violated: str) -> str:
     if runs[""].is_damaged_in_the_cache():
         return _EVERYWHERE
     for condition, run in runs.items():
-        names = [_NAMES[name] for name, it in FILE_SYSTEMS.items() if run.may_be_damaged(it)]
+        names = [_NAMES[name] for name, model in FILE_SYSTEMS.items() if run.may_be_damaged(model)]
         if names:
-            others = [it for it in _NAMES.values() if it not in names]
+            others = [name for name in _NAMES.values() if name not in names]
             exception = f" We did not find it on {listed(others, 'or')}." if others else ""
             return f"This can happen on {listed(names)}{condition}.{exception}"
     assert runs[""].may_be_damaged(PORTABLE), "the system calls show what the specification shows"
@@ -42,7 +42,7 @@ def where(behaviour: Behaviour, violated: str) -> str:
 
 
 class _Run:
-    """Makes the system calls of a behaviour on the dead-letter file, with records of one size."""
+    """A replay of a TLC behaviour as system calls on a simulated disk, with records of one size."""
 
     def __init__(self, behaviour: Behaviour, size: int) -> None:
         self._size, self._last = size, behaviour.states[-1]
@@ -51,14 +51,18 @@ class _Run:
         for action, (before, after) in steps:
             is_kept = before["live"] == after["live"]
             assert action != "PowerCut" or is_kept, "we follow only power cuts that lose nothing"
-            moved = [it for it, todo in before["todo"].items() if after["todo"][it] != todo]
+            moved = [
+                caller for caller, todo in before["todo"].items() if after["todo"][caller] != todo
+            ]
             added = before["job"][moved[0]]["add"] if moved else ()
             self._take(action, self._lines(added), self._lines(after["copy"]["file"]["recs"]))
 
     def _lines(self, tasks: Iterable[str]) -> bytes:
-        return b"".join(it.encode() * (self._size - 1) + b"\n" for it in sorted(tasks))
+        """Return one record for each task, filled with the task's one-letter name."""
+        return b"".join(task.encode() * (self._size - 1) + b"\n" for task in sorted(tasks))
 
     def _take(self, action: str, added: bytes, copied: bytes) -> None:
+        """Make the system calls of one TLA+ action, which appends `added` or copies `copied`."""
         disk, names = self._disk, self._disk.nodes[ROOT].entries
         live = disk.nodes[names["dead"]]
         match action:
@@ -89,6 +93,7 @@ class _Run:
         return self._is_damaged(cached_state(self._disk))
 
     def may_be_damaged(self, model: Model) -> bool:
+        """Say whether a power cut may now violate a guarantee under a file-system model."""
         return any(map(self._is_damaged, Moment(self._disk, model).states()))
 
     def _is_damaged(self, state: CrashState) -> bool:

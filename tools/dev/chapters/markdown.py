@@ -1,4 +1,4 @@
-"""Writes the chapters as Markdown with pictures, for people who read them in the repository."""
+"""The chapters as Markdown with pictures, for people who read them in the repository."""
 
 from __future__ import annotations
 
@@ -59,6 +59,7 @@ def _operators(chapter: Chapter) -> str:
 
 
 def _steps(chapter: Chapter, pictures: dict[str, str]) -> Iterator[str]:
+    """Yield the Markdown blocks of a chapter's steps, and add their SVG files to `pictures`."""
     steps = traces.story(chapter).steps
     known: set[tuple[str, int]] = set()
     for number, (step, written) in enumerate(zip(steps, chapter.steps, strict=True), 1):
@@ -85,6 +86,7 @@ def _name(step: Step) -> str:
 
 
 def _picture(step: Step, name: str, pictures: dict[str, str]) -> str:
+    """Draw the files of a step into `pictures`, and return the Markdown that shows the image."""
     path = f"pictures/{name}.svg"
     pictures[path] = figure(step.files, standalone=True) + "\n"
     return f"![{describe(step.files)}]({path})"
@@ -106,17 +108,18 @@ def _fenced(kind: str, lines: list[str]) -> str:
 
 
 def _switch(switch: Switch, pictures: dict[str, str]) -> Iterator[str]:
-    found = traces.consequences(switch)
+    """Yield a folded section about a deliberate bug, with what each check says about it."""
+    consequences = traces.consequences(switch)
     yield f"<details><summary><b>{switch.label}</b></summary>"
     yield switch.effect
-    for excerpt in found.gap:
+    for excerpt in consequences.gap:
         yield from _code(excerpt)
-    yield from _counterexample(found.counterexample, switch.model, pictures)
+    yield from _counterexample(consequences.counterexample, switch.model, pictures)
     yield traces.shortest(switch)
-    if found.shrunk:
+    if consequences.shrunk:
         yield f"**Hypothesis.** {traces.MACHINE}"
-        yield _fenced("text", [*found.shrunk, found.error])
-    yield found.suite
+        yield _fenced("text", [*consequences.shrunk, consequences.error])
+    yield consequences.suite
     yield "</details>"
 
 
@@ -136,6 +139,7 @@ def _counterexample(trace: Trace, model: str, pictures: dict[str, str]) -> Itera
 
 
 def _exercise(exercise: Exercise) -> Iterator[str]:
+    """Yield the Markdown blocks of an exercise, with its solution as a folded diff."""
     path = f"spec/{exercise.module}"
     old, new = excerpts.source(path).splitlines(), exercise.solved().splitlines()
     changed = [line for line in unified_diff(old, new, n=0) if line[:2] not in ("--", "++", "@@")]

@@ -1,4 +1,4 @@
-"""Joins the sentences, the excerpts and the evidence into what both forms of a chapter show."""
+"""The traces that a chapter shows, made of its sentences, its excerpts and TLC's states."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class Consequences:
     gap: Sequence[Excerpt]
     counterexample: Trace
     shrunk: Sequence[str]
-    """These steps fail in the Hypothesis machine. Only a few switches show them."""
+    """The steps that fail in the Hypothesis machine. Only a few switches show them."""
     error: str
     suite: str
 
@@ -35,13 +35,16 @@ class Consequences:
 def story(chapter: Chapter) -> Trace:
     """Return the run that a chapter tells, with one step for each of `chapter.steps`."""
     run = whole_story(chapter)
-    told = [state["told"] for state in _behaviour(chapter).states]
+    # The TLA+ variable `told` counts the actions of the story that are over.
+    actions_done = [state["told"] for state in _behaviour(chapter).states]
     ends = accumulate(len(written.before) + 1 for written in chapter.steps)
     steps = []
     for written, end in zip(chapter.steps, ends, strict=True):
-        step = run[told.index(end)]
+        step = run[actions_done.index(end)]
         code = [excerpts.function(entry, written.name) for entry in written.code]
-        files = [replace(it, matters=it.name.startswith(tuple(chapter.files))) for it in step.files]
+        files = [
+            replace(file, matters=file.name.startswith(tuple(chapter.files))) for file in step.files
+        ]
         shown = (*step.excerpts, *code)
         steps.append(Step(step.actor, step.action, written.sentence, tuple(files), shown))
     return Trace(chapter.title, tuple(steps))
@@ -53,7 +56,7 @@ def whole_story(chapter: Chapter) -> tuple[Step, ...]:
 
 
 def broken_story(switch: Switch) -> Trace:
-    """Return the story of a switch's chapter in the broken design, up to the violation."""
+    """Return a chapter's example run with the bug of `switch`, up to the violation."""
     [chapter] = [chapter for chapter in chapters() if switch in chapter.switches]
     behaviour, violated = _behaviour(chapter, switch), evidence.load()[switch.model]["violated"]
     steps = from_dead_letter.steps(behaviour, excerpts.source(MODULE_PATH), violated)
@@ -108,6 +111,7 @@ def shortest(switch: Switch) -> str:
 
 
 def consequences(switch: Switch) -> Consequences:
+    """Collect what TLC, Hypothesis and the conformance suite say about a deliberate bug."""
     failure = evidence.load().get(switch.name, {})
     return Consequences(
         gap=excerpts.gap(switch),

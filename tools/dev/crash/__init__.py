@@ -1,1 +1,1 @@
-"""These tools measure `lychgate crash` on other people's programs."""
+"""Measurements of `lychgate crash` on other people's programs."""

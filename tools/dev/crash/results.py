@@ -32,7 +32,7 @@ HERE = Path(__file__).parent
 
 @dataclass(frozen=True, slots=True)
 class ProgramRow:
-    """Describes one run of one program. The comments in `rows.toml` explain the fields."""
+    """One run of one program. The comments in `rows.toml` explain the fields."""
 
     program: str
     run: str
@@ -47,7 +47,9 @@ class ProgramRow:
 
 
 def rows() -> list[ProgramRow]:
-    return [ProgramRow(**it) for it in tomllib.loads((HERE / "rows.toml").read_text())["row"]]
+    return [
+        ProgramRow(**fields) for fields in tomllib.loads((HERE / "rows.toml").read_text())["row"]
+    ]
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -63,20 +65,20 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    chosen = [it for it in rows() if any(word in it.program for word in args.words or [""])]
+    chosen = [row for row in rows() if any(word in row.program for word in args.words or [""])]
     if not chosen:
         raise UserError("no program has one of these words in its name", ExitCode.USAGE)
     results = []
-    with tempfile.TemporaryDirectory(prefix="lychgate-results-") as away:
+    with tempfile.TemporaryDirectory(prefix="lychgate-results-") as scratch:
         for number, row in enumerate(chosen):
-            packages = (args.packages or Path(away)).absolute()
-            status, seen = _repeat(row, Path(away, str(number)), packages)
+            packages = (args.packages or Path(scratch)).absolute()
+            status, seen = _repeat(row, Path(scratch, str(number)), packages)
             results.append({"program": row.program, "status": status, "seen": seen})
             out = sys.stderr if args.json else sys.stdout
             print(f"{status:12}  {row.program}: {seen}", file=out, flush=True)
     if args.json:
         print_json(results)
-    statuses = {it["status"] for it in results}
+    statuses = {result["status"] for result in results}
     if "DIFFERS" in statuses:
         return ExitCode.FAILED
     return ExitCode.INCONCLUSIVE if "NOT MEASURED" in statuses else ExitCode.OK
@@ -94,40 +96,50 @@ def _repeat(row: ProgramRow, place: Path, packages: Path) -> tuple[str, str]:
         subprocess.run(shell, cwd=files, env=env, check=True, capture_output=True, text=True)
     except subprocess.CalledProcessError as error:
         return "NOT MEASURED", f"{shlex.join(error.cmd)} failed: {error.stderr.strip()[-300:]}"
-    words = [sys.executable, "-m", "lychgate_tools.cli", "crash", "--json", *row.options]
+    command = [sys.executable, "-m", "lychgate_tools.cli", "crash", "--json", *row.options]
     if row.check:
-        words += ["--stays", "--check", f"python3 {HERE / 'programs.py'} {row.check}"]
-    words += ["--keep", str(place / "kept"), "--", "sh", "-c", row.run]
-    done = subprocess.run(words, cwd=files, env=env, capture_output=True, text=True)
-    if not done.stdout:
-        return "DIFFERS", done.stderr.strip()[-300:]
-    seen = _summary(json.loads(done.stdout))
-    return "as the page" if done.returncode == row.code and row.says in seen else "DIFFERS", seen
+        command += ["--stays", "--check", f"python3 {HERE / 'programs.py'} {row.check}"]
+    command += ["--keep", str(place / "kept"), "--", "sh", "-c", row.run]
+    process = subprocess.run(command, cwd=files, env=env, capture_output=True, text=True)
+    if not process.stdout:
+        return "DIFFERS", process.stderr.strip()[-300:]
+    seen = _summary(json.loads(process.stdout))
+    return "as the page" if process.returncode == row.code and row.says in seen else "DIFFERS", seen
 
 
 def _environment(row: ProgramRow, place: Path, packages: Path) -> dict[str, str]:
     """Install what a row needs, and return the variables with which its program finds it."""
-    own = packages / re.sub(r"[^\w.]+", "-", " ".join(row.pip) or row.npm or "none")
-    pip = [sys.executable, "-m", "pip", "install", "--quiet", "--target", str(own), *row.pip]
-    npm = ["npm", "install", "--silent", "--ignore-scripts", "--prefix", str(own), row.npm]
-    if (row.pip or row.npm) and not own.exists():
+    install_dir = packages / re.sub(r"[^\w.]+", "-", " ".join(row.pip) or row.npm or "none")
+    pip = [
+        sys.executable,
+        "-m",
+        "pip",
+        "install",
+        "--quiet",
+        "--target",
+        str(install_dir),
+        *row.pip,
+    ]
+    npm = ["npm", "install", "--silent", "--ignore-scripts", "--prefix", str(install_dir), row.npm]
+    if (row.pip or row.npm) and not install_dir.exists():
         subprocess.run(pip if row.pip else npm, check=True, capture_output=True, text=True)
-    (place / "node_modules").symlink_to(own / "node_modules")
+    (place / "node_modules").symlink_to(install_dir / "node_modules")
     return {
         **os.environ,
         "HOME": str(place),
         "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
-        "PYTHONPATH": str(own),
+        "PYTHONPATH": str(install_dir),
         "PROGRAMS": str(HERE / "programs.py"),
     }
 
 
-def _summary(found: dict[str, Any]) -> str:
-    texts = [f"{found['verdict']} in {found['crash_states']:,} crash states."]
-    for it in found["findings"] + found["undecided"]:
+def _summary(report: dict[str, Any]) -> str:
+    """Return the verdict and the findings of a JSON report of `lychgate crash` as text."""
+    texts = [f"{report['verdict']} in {report['crash_states']:,} crash states."]
+    for finding in report["findings"] + report["undecided"]:
         outcomes = [
-            f"{way['text']} ({', '.join(way['file_systems']) or 'only POSIX'})."
-            for way in it["outcomes"]
+            f"{outcome['text']} ({', '.join(outcome['file_systems']) or 'only POSIX'})."
+            for outcome in finding["outcomes"]
         ]
-        texts.append(" ".join([it["problem"], *outcomes, it["suggested_fix"]]))
-    return "\n              ".join(texts + found["not_judged"])
+        texts.append(" ".join([finding["problem"], *outcomes, finding["suggested_fix"]]))
+    return "\n              ".join(texts + report["not_judged"])

@@ -1,4 +1,4 @@
-"""Builds the crash states that a log of block writes and flushes allows.
+"""The crash states that a log of block writes and flushes allows.
 
     write write flush write write write flush write
     \\___ window ___/   \\_____ window ______/
@@ -25,12 +25,12 @@ from itertools import combinations
 BLOCK_BYTES = 4096
 
 Blocks = dict[int, bytes]
-"""Maps the number of a block to its content."""
+"""The content of blocks, by their numbers."""
 
 
 @dataclass(frozen=True, slots=True)
 class Write:
-    """Holds bytes that were written to the device."""
+    """Bytes that were written to the device."""
 
     offset: int
     data: bytes
@@ -38,12 +38,12 @@ class Write:
 
 @dataclass(frozen=True, slots=True)
 class Flush:
-    """Says that the device has completed a flush."""
+    """A flush that the device has completed."""
 
 
 @dataclass(frozen=True, slots=True)
 class Mark:
-    """Says that `done` steps of the program have returned."""
+    """A note in the log that `done` steps of the program have returned."""
 
     done: int
 
@@ -53,10 +53,10 @@ Entry = Write | Flush | Mark
 
 @dataclass(frozen=True, slots=True)
 class Piece:
-    """Holds the part of a write that falls into one block."""
+    """The part of a write that falls into one block."""
 
     write: int
-    """This is the write's place in its window."""
+    """The index of the write in its window."""
     block: int
     start: int
     data: bytes
@@ -64,17 +64,15 @@ class Piece:
 
 @dataclass(frozen=True, slots=True)
 class Window:
-    """Holds the writes between two flushes."""
+    """The writes between two flushes."""
 
     durable: int
-    """This is the number of writes in the log before this window."""
+    """The number of writes in the log before this window."""
     writes: tuple[Write, ...]
     done: tuple[int, ...]
-    """This is the number of steps that had returned at the start of the window, and at
-    each write.
-    """
+    """The number of steps that had returned at the start of the window, and at each write."""
     last: int
-    """This is the number of steps that had returned at the end of the window."""
+    """The number of steps that had returned at the end of the window."""
 
     def moments(self, kept: Sequence[Piece]) -> range:
         """Return the numbers of steps after which a crash can leave an image with these pieces."""
@@ -84,12 +82,12 @@ class Window:
 
 @dataclass(frozen=True, slots=True)
 class WriteBounds:
-    """Limits the subsets of a window that are tried."""
+    """Limits on the subsets of a window that are tried."""
 
     exhaustive_max: int = 6
-    """If a window has at most this many writes, every subset is tried."""
+    """The number of writes in a window up to which every subset is tried."""
     sample: int = 12
-    """A larger window gets this many random subsets. It also sets the number of torn writes."""
+    """The number of random subsets of a larger window. It also sets the number of torn writes."""
     seed: int = 1
 
 
@@ -104,7 +102,7 @@ def pieces(write: Write, place: int = 0) -> Iterator[Piece]:
 
 
 def windows(log: Iterable[Entry]) -> list[Window]:
-    """Return the windows from the first `Mark` on, including the one that contains it."""
+    """Split a log at its flushes, and return the windows from that of the first `Mark` on."""
     found: list[Window] = []
     durable, done, marked = 0, 0, False
     writes: list[Write] = []
@@ -125,54 +123,66 @@ def windows(log: Iterable[Entry]) -> list[Window]:
 
 
 def rounds(window: Window, bounds: WriteBounds) -> Iterator[list[tuple[Piece, ...]]]:
-    """Yield five lists of choices of what a crash keeps, with the most revealing list first."""
+    """Yield the subsets of a window's writes that a crash may keep, in five rounds.
+
+    The most revealing round comes first: all or nothing, then prefixes, single writes kept or
+    lost, other subsets, and torn writes.
+    """
     count = len(window.writes)
-    places = range(count)
-    split = [list(pieces(write, place)) for place, write in enumerate(window.writes)]
+    indexes = range(count)
+    split = [list(pieces(write, index)) for index, write in enumerate(window.writes)]
 
     def keep(chosen: Iterable[int]) -> tuple[Piece, ...]:
-        return tuple(piece for place in sorted(chosen) for piece in split[place])
+        return tuple(piece for index in sorted(chosen) for piece in split[index])
 
-    everything = set(places)
-    yield [keep(places), keep(())]
+    everything = set(indexes)
+    yield [keep(indexes), keep(())]
     yield [keep(range(end)) for end in range(1, count)]
-    yield [keep(some) for one in places for some in (everything - {one}, {one})]
-    chance = random.Random(f"{bounds.seed} {window.durable} {count}")
+    yield [keep(subset) for index in indexes for subset in (everything - {index}, {index})]
+    rng = random.Random(f"{bounds.seed} {window.durable} {count}")
     if count <= bounds.exhaustive_max:
-        yield [keep(some) for size in range(2, count - 1) for some in combinations(places, size)]
+        yield [
+            keep(subset) for size in range(2, count - 1) for subset in combinations(indexes, size)
+        ]
     else:
         pairs = [
-            keep(some) for pair in combinations(places, 2) for some in (everything - {*pair}, pair)
+            keep(subset)
+            for pair in combinations(indexes, 2)
+            for subset in (everything - {*pair}, pair)
         ]
-        pairs = chance.sample(pairs, min(len(pairs), bounds.sample))
-        yield pairs + [keep(_some(places, chance)) for _ in range(bounds.sample)]
-    yield _cuts([piece for parts in split for piece in parts], count, bounds, chance)
+        pairs = rng.sample(pairs, min(len(pairs), bounds.sample))
+        yield pairs + [keep(_random_subset(indexes, rng)) for _ in range(bounds.sample)]
+    yield _torn_writes([piece for parts in split for piece in parts], count, bounds, rng)
 
 
-def _cuts(
-    every: list[Piece], count: int, bounds: WriteBounds, chance: random.Random
+def _torn_writes(
+    all_pieces: list[Piece], write_count: int, bounds: WriteBounds, rng: random.Random
 ) -> list[tuple[Piece, ...]]:
     """Return choices that tear long writes: prefixes and random subsets of their blocks."""
-    if len(every) == count:
+    if len(all_pieces) == write_count:
         return []
-    ends = range(1, len(every))
-    ends_tried = sorted(chance.sample(ends, min(len(ends), bounds.sample)))
-    found = [tuple(every[:end]) for end in ends_tried]
+    ends = range(1, len(all_pieces))
+    ends_tried = sorted(rng.sample(ends, min(len(ends), bounds.sample)))
+    choices = [tuple(all_pieces[:end]) for end in ends_tried]
     for _ in range(bounds.sample):
-        found.append(tuple(every[place] for place in sorted(_some(range(len(every)), chance))))
-    return found
+        choices.append(
+            tuple(
+                all_pieces[index] for index in sorted(_random_subset(range(len(all_pieces)), rng))
+            )
+        )
+    return choices
 
 
-def _some(places: Sequence[int], chance: random.Random) -> list[int]:
-    bias = chance.random()
-    return [place for place in places if chance.random() < bias]
+def _random_subset(indexes: Sequence[int], rng: random.Random) -> list[int]:
+    bias = rng.random()
+    return [index for index in indexes if rng.random() < bias]
 
 
 def overlay(kept: Iterable[Piece], under: Blocks, beneath: Callable[[int], bytes]) -> Blocks:
     """Return `under` with the pieces written over it. `beneath` supplies the blocks it lacks."""
-    found = dict(under)
-    put(kept, found, beneath)
-    return found
+    blocks = dict(under)
+    put(kept, blocks, beneath)
+    return blocks
 
 
 def put(kept: Iterable[Piece], blocks: Blocks, beneath: Callable[[int], bytes]) -> None:
@@ -189,11 +199,11 @@ def durable_blocks(
     log: Iterable[Entry], beneath: Callable[[int], bytes]
 ) -> Iterator[tuple[int, Blocks]]:
     """Yield at each flush the number of writes so far, and the blocks that they leave."""
-    found: Blocks = {}
+    blocks: Blocks = {}
     count = 0
     for entry in log:
         if isinstance(entry, Write):
-            found = overlay(pieces(entry), found, beneath)
+            blocks = overlay(pieces(entry), blocks, beneath)
             count += 1
         elif isinstance(entry, Flush):
-            yield count, found
+            yield count, blocks

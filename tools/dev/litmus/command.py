@@ -59,15 +59,20 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
+    """Run the chosen programs on each file system that can be tested here, and report."""
     names = dict.fromkeys(args.programs or BY_NAME)
-    programs = [named("litmus program", it, BY_NAME) for it in names]
+    programs = [named("litmus program", name, BY_NAME) for name in names]
     if args.list:
         _list(programs, args.json)
         return ExitCode.OK
     if args.handbook:
         return _handbook(args.handbook)
-    chosen = [named("file system", it, FILE_SYSTEMS) for it in args.fs or () if it != "all"]
-    systems = [it for it in FILE_SYSTEMS.values() if it in chosen or "all" in (args.fs or ["all"])]
+    chosen = [named("file system", name, FILE_SYSTEMS) for name in args.fs or () if name != "all"]
+    systems = [
+        system
+        for system in FILE_SYSTEMS.values()
+        if system in chosen or "all" in (args.fs or ["all"])
+    ]
     lacking = {system.name: jobs.missing(system) for system in systems}
     bounds = WriteBounds(seed=args.seed)
     runs: list[report.SystemRun] = []
@@ -79,9 +84,9 @@ def run(args: argparse.Namespace) -> int:
             lacking[system.name] = ended.error.message
         else:
             raise ended.error
-    runs.sort(key=lambda one: list(lacking).index(one.system.name))
+    runs.sort(key=lambda system_run: list(lacking).index(system_run.system.name))
     code = ExitCode.INCONCLUSIVE if any(lacking.values()) else ExitCode.OK
-    if any(one.outside for one in runs):
+    if any(system_run.outside for system_run in runs):
         code = ExitCode.FAILED
     complete = not any(lacking.values())
     # We write before we print, in case nobody reads the output to the end.
@@ -97,6 +102,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _handbook(path: Path) -> int:
+    """Update the tables of the crash handbook at `path` from the measurements next to it."""
     try:
         measured = page.read(path.with_name("litmus.md"))
         path.write_text(rewritten(path.read_text(encoding="utf-8"), measured), encoding="utf-8")
@@ -114,13 +120,14 @@ def _print(
     code: ExitCode,
     args: argparse.Namespace,
 ) -> None:
+    """Print the report. `lacking` says for each file system why it was not tested, or is ""."""
     absent = {name: why for name, why in lacking.items() if why}
     if args.json:
         print_json({**report.to_json(runs, bounds, code), "not_measured": absent})
         return
     if args.full:
-        for one in runs:
-            for verdict in one.verdicts:
+        for system_run in runs:
+            for verdict in system_run.verdicts:
                 print(report.details(verdict))
         print()
     if runs:
@@ -146,8 +153,8 @@ def _run(
     ):
         for system, result in results:
             if isinstance(result, jobs.DriverEnd):
-                every = judges[system.name].values()
-                yield system, result, tuple(judge.end() for judge in every)
+                system_judges = judges[system.name].values()
+                yield system, result, tuple(judge.end() for judge in system_judges)
                 continue
             judges[system.name][result.program].take(result)
             done += 1
@@ -156,7 +163,12 @@ def _run(
 
 def _list(programs: list[Litmus], as_json: bool) -> None:
     if as_json:
-        print_json([{"name": p.name, "files": p.files, "steps": p.steps} for p in programs])
+        print_json(
+            [
+                {"name": program.name, "files": program.files, "steps": program.steps}
+                for program in programs
+            ]
+        )
         return
-    rows = [(p.name, p.files or report.EMPTY, p.steps) for p in programs]
+    rows = [(program.name, program.files or report.EMPTY, program.steps) for program in programs]
     print(table(("program", "start", "steps"), rows))

@@ -1,4 +1,4 @@
-"""Serves one block file from memory over /dev/fuse, and logs every write and every flush.
+"""A FUSE server for one block file in memory, which logs every write and every flush.
 
 The kernel sends FUSE requests through a descriptor. Each has a header and a body, and gets a reply.
 A file system that is a single file needs only a dozen kinds of request, so this module implements
@@ -48,8 +48,8 @@ _FOREVER_S = 3600
 _END_S = 10
 
 
-class _Ask(IntEnum):
-    """Numbers the requests as the kernel's <linux/fuse.h> does."""
+class _Opcode(IntEnum):
+    """The numbers of the requests, as in the kernel's <linux/fuse.h>."""
 
     FORGET = 2
     GETATTR = 3
@@ -66,10 +66,10 @@ class _Ask(IntEnum):
     BATCH_FORGET = 42
 
 
-_NO_ANSWER = {_Ask.FORGET, _Ask.BATCH_FORGET, _Ask.INTERRUPT}
+_NO_REPLY = {_Opcode.FORGET, _Opcode.BATCH_FORGET, _Opcode.INTERRUPT}
 # The fields are length, request, unique, node, uid, gid, pid, extra, pad.
 _HEADER = struct.Struct("<IIQQIIIHH")
-_ANSWER = struct.Struct("<IiQ")  # The fields are length, -errno, unique.
+_REPLY = struct.Struct("<IiQ")  # The fields are length, -errno, unique.
 # The fields are handle, offset, size, flags, lock owner, flags, pad.
 _RANGE = struct.Struct("<QQIIQII")
 _ATTRIBUTES = struct.Struct("<QIIQQQQQQ10I")
@@ -80,7 +80,7 @@ _OPEN_DIRECT_IO = 1
 
 
 class BlockServer:
-    """Holds the file and its log. The driver calls the methods above `answer`."""
+    """The block file and its log. The driver calls the methods above `answer`."""
 
     def __init__(self, size: int) -> None:
         assert size % BLOCK_BYTES == 0, "whole blocks"
@@ -137,56 +137,58 @@ class BlockServer:
 
     def answer(self, request: bytes) -> bytes | None:
         """Return the reply to a request of the kernel, or None if the request needs no reply."""
-        _, number, unique, *_ = _HEADER.unpack_from(request)
-        if number in _NO_ANSWER:
+        _, opcode, unique, *_ = _HEADER.unpack_from(request)
+        if opcode in _NO_REPLY:
             return None
-        if number == _Ask.WRITE and self._rejected and self._rejected in request:
-            return _ANSWER.pack(_ANSWER.size, -errno.EIO, unique)
-        body = self._answer(number, request[_HEADER.size :])
+        if opcode == _Opcode.WRITE and self._rejected and self._rejected in request:
+            return _REPLY.pack(_REPLY.size, -errno.EIO, unique)
+        body = self._answer(opcode, request[_HEADER.size :])
         if body is None:  # The kernel manages without the requests that we do not implement.
-            return _ANSWER.pack(_ANSWER.size, -errno.ENOSYS, unique)
-        return _ANSWER.pack(_ANSWER.size + len(body), 0, unique) + body
+            return _REPLY.pack(_REPLY.size, -errno.ENOSYS, unique)
+        return _REPLY.pack(_REPLY.size + len(body), 0, unique) + body
 
-    def _answer(self, number: int, body: bytes) -> bytes | None:
-        if number == _Ask.READ:
+    def _answer(self, opcode: int, body: bytes) -> bytes | None:
+        """Carry out a FUSE request. Return the body of its reply, or None if it is unknown."""
+        if opcode == _Opcode.READ:
             _, offset, size, *_ = _RANGE.unpack_from(body)
             return self.read(offset, size)
-        if number == _Ask.WRITE:
+        if opcode == _Opcode.WRITE:
             _, offset, size, *_ = _RANGE.unpack_from(body)
             self.write(offset, body[_RANGE.size : _RANGE.size + size])
             return struct.pack("<II", size, 0)
-        if number == _Ask.FSYNC:
+        if opcode == _Opcode.FSYNC:
             if self.recording:
                 self.log.append(Flush())
             return b""
-        if number == _Ask.INIT:
+        if opcode == _Opcode.INIT:
             _, minor = struct.unpack_from("<II", body)
             flags = _ASYNC_READ | _BIG_WRITES | _MAX_PAGES
-            most, pages = _WRITE_MAX_BYTES, _WRITE_MAX_BYTES // 4096
+            max_bytes, pages = _WRITE_MAX_BYTES, _WRITE_MAX_BYTES // 4096
             version = (7, min(minor, _MINOR_MAX))
-            return _INIT.pack(*version, most, flags, 16, 12, most, 1, pages, 0, 0, 0, 0)
-        if number == _Ask.GETATTR:
+            return _INIT.pack(*version, max_bytes, flags, 16, 12, max_bytes, 1, pages, 0, 0, 0, 0)
+        if opcode == _Opcode.GETATTR:
             times, mode = (0,) * 6, 0o100600
             numbers = (1, self.size, self.size // 512, *times, mode, 1, 0, 0, 0, BLOCK_BYTES, 0)
             return _ATTRIBUTES.pack(_FOREVER_S, 0, 0, *numbers)
-        if number == _Ask.OPEN:
+        if opcode == _Opcode.OPEN:
             return struct.pack("<QII", 1, _OPEN_DIRECT_IO, 0)
-        if number == _Ask.STATFS:
+        if opcode == _Opcode.STATFS:
             return struct.pack("<5Q4I24x", 0, 0, 0, 0, 0, BLOCK_BYTES, 255, BLOCK_BYTES, 0)
-        return b"" if number in (_Ask.FLUSH, _Ask.RELEASE, _Ask.DESTROY) else None
+        return b"" if opcode in (_Opcode.FLUSH, _Opcode.RELEASE, _Opcode.DESTROY) else None
 
     def read(self, offset: int, size: int) -> bytes:
+        """Return bytes of the file, and note which watched blocks they came from."""
         end = min(offset + size, self.size)
-        found = []
+        chunks = []
         while offset < end:
             number, start = divmod(offset, BLOCK_BYTES)
             stop = min(BLOCK_BYTES, start + end - offset)
             block = self._over.get(number) or self._base.get(number, OLD)
             if number in self._watched and number not in self._written:
                 self._read.add(number)
-            found.append(block[start:stop])
+            chunks.append(block[start:stop])
             offset += stop - start
-        return b"".join(found)
+        return b"".join(chunks)
 
     def write(self, offset: int, data: bytes) -> None:
         written = Write(offset, data)
@@ -197,7 +199,7 @@ class BlockServer:
         self._written.update(part.block for part in parts if len(part.data) == BLOCK_BYTES)
 
 
-def serve(server: BlockServer, queue: int, driver: Connection) -> None:
+def serve(server: BlockServer, fuse_fd: int, driver: Connection) -> None:
     """Serve the kernel and the driver until the file is unmounted.
 
     Also return if the driver ends before it has mounted the file.
@@ -207,8 +209,8 @@ def serve(server: BlockServer, queue: int, driver: Connection) -> None:
     mounted = False
     while True:
         for ready, _ in waiting.poll():
-            if ready == queue:
-                if not _serve_kernel(server, queue):
+            if ready == fuse_fd:
+                if not _serve_kernel(server, fuse_fd):
                     return
                 continue
             try:
@@ -220,18 +222,18 @@ def serve(server: BlockServer, queue: int, driver: Connection) -> None:
                 continue
             if message == "mounted":
                 mounted = True
-                waiting.register(queue, select.POLLIN)
+                waiting.register(fuse_fd, select.POLLIN)
             else:
                 method, args, kwargs = message
                 driver.send(method(server, *args, **kwargs))
 
 
-def _serve_kernel(server: BlockServer, queue: int) -> bool:
+def _serve_kernel(server: BlockServer, fuse_fd: int) -> bool:
     """Serve one request. Return False if the file has been unmounted."""
     try:
-        answer = server.answer(os.read(queue, _WRITE_MAX_BYTES + BLOCK_BYTES))
-        if answer is not None:
-            os.write(queue, answer)
+        reply = server.answer(os.read(fuse_fd, _WRITE_MAX_BYTES + BLOCK_BYTES))
+        if reply is not None:
+            os.write(fuse_fd, reply)
     except OSError as error:
         if error.errno == errno.ENODEV:
             return False
@@ -242,24 +244,24 @@ def _serve_kernel(server: BlockServer, queue: int) -> bool:
 
 
 class Device:
-    """Lets the driver mount the block file, and call the methods of its server."""
+    """The driver's handle for mounting the block file, and for calling its server."""
 
     def __init__(self, size: int) -> None:
         """Start the server. Call this before the driver gets a mount namespace of its own."""
-        self._queue = os.open("/dev/fuse", os.O_RDWR | os.O_CLOEXEC)
+        self._fuse_fd = os.open("/dev/fuse", os.O_RDWR | os.O_CLOEXEC)
         self._server, theirs = Pipe()
         self._process = os.fork()
         if self._process == 0:
             self._server.close()
-            _server_process(size, self._queue, theirs)
+            _server_process(size, self._fuse_fd, theirs)
         theirs.close()
 
     def mount(self, path: str) -> None:
         """Mount the file on the file `path`."""
-        options = f"fd={self._queue},rootmode=100600,user_id=0,group_id=0"
+        options = f"fd={self._fuse_fd},rootmode=100600,user_id=0,group_id=0"
         kernel.mount("lychgate-litmus", path, "fuse", 0, options)
-        os.close(self._queue)
-        self._queue = -1
+        os.close(self._fuse_fd)
+        self._fuse_fd = -1
         self._server.send("mounted")
 
     def ask(
@@ -271,19 +273,19 @@ class Device:
 
     def end(self) -> None:
         """Wait for the server to end after the unmount, and kill it if it does not."""
-        if self._queue >= 0:
-            os.close(self._queue)
+        if self._fuse_fd >= 0:
+            os.close(self._fuse_fd)
         self._server.close()
-        patience = time.monotonic() + _END_S
+        deadline = time.monotonic() + _END_S
         while os.waitpid(self._process, os.WNOHANG) == (0, 0):
-            if time.monotonic() > patience:
+            if time.monotonic() > deadline:
                 os.kill(self._process, signal.SIGKILL)  # Users of the file now get errors.
                 os.waitpid(self._process, 0)
                 return
             time.sleep(0.005)
 
 
-def _server_process(size: int, queue: int, driver: Connection) -> None:
+def _server_process(size: int, fuse_fd: int, driver: Connection) -> None:
     """Run the server in the forked process. This function never returns."""
     code = 1
     try:
@@ -292,7 +294,7 @@ def _server_process(size: int, queue: int, driver: Connection) -> None:
         nothing = os.open(os.devnull, os.O_RDWR)
         os.dup2(nothing, 0)
         os.dup2(nothing, 1)  # Otherwise the server would keep the driver's pipes open.
-        serve(BlockServer(size), queue, driver)
+        serve(BlockServer(size), fuse_fd, driver)
         code = 0
     finally:
         os._exit(code)

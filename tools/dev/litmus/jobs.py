@@ -1,4 +1,4 @@
-"""Starts the drivers, yields their results as they come, and ends the drivers in any case."""
+"""The life cycle of the drivers, which are the processes that each test one file system."""
 
 from __future__ import annotations
 
@@ -24,26 +24,26 @@ _CAP_SYS_ADMIN = 21
 
 @dataclass(frozen=True, slots=True)
 class SeenState:
-    """Holds the files that were found in a crash image."""
+    """The files that were found in a crash image."""
 
     files: CrashState | str
-    """These are the files, or the reason why the file system could not read the image."""
+    """The files, or the reason why the file system could not read the image."""
     moments: dict[int, str]
-    """Maps the number of steps that had returned to the writes that the crash kept."""
+    """The writes that the crash kept, by the number of steps that had returned."""
 
 
 @dataclass(frozen=True, slots=True)
 class VariantResult:
-    """Holds what one program left in one variant."""
+    """The crash states of one program in one variant of write-back."""
 
     program: str
     variant: str
     images: int
-    """This is the number of different images whose files are known."""
+    """The number of different images whose files are known."""
     mounts: int
-    """This is the number of images that were mounted. An earlier mount determined the others."""
+    """The number of images that were mounted. An earlier mount determined the others."""
     untried: int
-    """This is the number of choices of writes for which there was no time."""
+    """The number of choices of writes for which there was no time."""
     states: tuple[SeenState, ...]
 
 
@@ -69,13 +69,11 @@ def _may_mount() -> bool:
 
 @dataclass(frozen=True, slots=True)
 class DriverEnd:
-    """Says that the driver of a file system has ended."""
+    """The notice that the driver of a file system has ended."""
 
     seconds: float
     error: UserError | None
-    """This says why the job ended early. Code 2 means that it cannot run here, and 3 that it
-    failed.
-    """
+    """Why the job ended early. Code 2 means that it cannot run here, and 3 that it failed."""
 
 
 @contextmanager
@@ -86,17 +84,17 @@ def _driver(system: FileSystem, *job: object) -> Iterator[tuple[Connection, IO[b
     """
     ours, theirs = Pipe()
     place = tempfile.mkdtemp(prefix="lychgate-litmus-")
-    with ours, tempfile.TemporaryFile() as said:
+    with ours, tempfile.TemporaryFile() as stderr:
         child = subprocess.Popen(
             [sys.executable, "-m", "dev.litmus.driver"],
             stdin=theirs.fileno(),
-            stderr=said,
+            stderr=stderr,
             start_new_session=True,  # Only we get Ctrl-C, and we then send the driver SIGTERM.
         )
         try:
             theirs.close()
             ours.send((system, place, *job))
-            yield ours, said
+            yield ours, stderr
         finally:
             child.terminate()
             with suppress(subprocess.TimeoutExpired):
@@ -115,17 +113,20 @@ def run(
     All file systems are tested at once, because a driver spends most of its time waiting.
     """
     began = time.monotonic()
-    with ExitStack() as ends:
-        drivers = {it: ends.enter_context(_driver(it, programs, budget_s, seed)) for it in systems}
+    with ExitStack() as cleanup:
+        drivers = {
+            system: cleanup.enter_context(_driver(system, programs, budget_s, seed))
+            for system in systems
+        }
         while drivers:
             ready = wait([connection for connection, _ in drivers.values()])
-            system = next(it for it in drivers if drivers[it][0] in ready)
-            connection, said = drivers[system]
+            system = next(system for system in drivers if drivers[system][0] in ready)
+            connection, stderr = drivers[system]
             try:
                 message = connection.recv()
             except (EOFError, OSError):
-                said.seek(0)
-                last = said.read().decode(errors="replace").strip().rpartition("\n")[2]
+                stderr.seek(0)
+                last = stderr.read().decode(errors="replace").strip().rpartition("\n")[2]
                 message = ExitCode.FAULT, f"the driver ended early: {last}"
             if not isinstance(message, VariantResult):
                 del drivers[system]

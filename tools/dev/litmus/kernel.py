@@ -1,6 +1,6 @@
-"""Makes the system calls that Python lacks: mount, unshare, prctl, syncfs and loop devices.
+"""The system calls that Python lacks: mount, unshare, prctl, syncfs and loop devices.
 
-It works only on Linux. Every function raises OSError if its call fails.
+They work only on Linux. Every function raises OSError if its call fails.
 """
 
 from __future__ import annotations
@@ -85,7 +85,7 @@ def btrfs_commit(descriptor: int) -> None:
 
 
 class Loop:
-    """Attaches a loop device to a file. The device detaches when its last user closes it."""
+    """A loop device on a file. The device detaches when its last user closes it."""
 
     def __init__(self, backing: str, node: str) -> None:
         """Create the device node at the path `node`. Raise OSError if no loop device is free."""
@@ -93,7 +93,7 @@ class Loop:
         self._fd = -1
         control = os.open("/dev/loop-control", os.O_RDWR | os.O_CLOEXEC)
         try:
-            for left in reversed(range(_LOOP_TRIES)):
+            for tries_left in reversed(range(_LOOP_TRIES)):
                 number = fcntl.ioctl(control, _LOOP_CTL_GET_FREE)
                 os.mknod(node, 0o600 | 0o060000, os.makedev(_LOOP_MAJOR, number))
                 try:
@@ -102,7 +102,7 @@ class Loop:
                 except OSError as error:
                     self.close()
                     # EBUSY means that another process has taken this device first.
-                    if error.errno != errno.EBUSY or not left:
+                    if error.errno != errno.EBUSY or not tries_left:
                         raise
         finally:
             os.close(control)

@@ -1,4 +1,4 @@
-"""Puts a loop device on a block file, and a file system on the loop device."""
+"""A real file system on a loop device, whose block file logs every write."""
 
 from __future__ import annotations
 
@@ -15,38 +15,38 @@ from lychgate_tools.litmus.program import Litmus
 
 
 class LoopDisk:
-    """Holds a file system that can be mounted, recorded, and reset to any crash image."""
+    """A file system that can be mounted, recorded, and reset to any crash image."""
 
     def __init__(self, system: FileSystem, place: Path) -> None:
         self.system = system
         self.place = place
         self.mounted_at = place / "mnt"
         self.device = Device(system.size)
-        self._ends = ExitStack()
-        self._ends.callback(self.device.end)
-        self._ends.callback(_remove, place)
+        self._cleanup = ExitStack()
+        self._cleanup.callback(self.device.end)
+        self._cleanup.callback(_remove, place)
         try:
             kernel.own_mounts()
             kernel.mount("lychgate-litmus", str(place), "tmpfs", 0, "size=1m")
-            self._ends.callback(_unmount, place)
+            self._cleanup.callback(_unmount, place)
             (place / "disk").touch()
             self.mounted_at.mkdir()
             self.device.mount(str(place / "disk"))
-            self._ends.callback(_unmount, place / "disk")
+            self._cleanup.callback(_unmount, place / "disk")
             self.loop = kernel.Loop(str(place / "disk"), str(place / "loop"))
-            self._ends.callback(self.loop.close)
+            self._cleanup.callback(self.loop.close)
         except BaseException:
-            self._ends.close()
+            self._cleanup.close()
             raise
 
     def close(self) -> None:
-        self._ends.close()
+        self._cleanup.close()
 
     def make(self) -> None:
         """Run mkfs. Raise RuntimeError with its message if it fails."""
-        done = run_mkfs(self.system, *self.system.mkfs[1:], self.loop.node)
-        if done.returncode != 0:
-            raise RuntimeError(f"{self.system.mkfs[0]} failed: {done.stderr.strip()[-300:]}")
+        process = run_mkfs(self.system, *self.system.mkfs[1:], self.loop.node)
+        if process.returncode != 0:
+            raise RuntimeError(f"{self.system.mkfs[0]} failed: {process.stderr.strip()[-300:]}")
         self.loop.forget_cache()
         self.device.ask(BlockServer.keep, "made")
 

@@ -1,4 +1,4 @@
-"""Writes what real file systems left after a crash, as data and as a page.
+"""The data and the page that say what real file systems left after a crash.
 
 litmus.json contains every program and every state that was seen. Tests compare these states with
 the file-system models, and the crash handbook and the site take their tables from them. litmus.md
@@ -49,9 +49,11 @@ def data(runs: Sequence[SystemRun], bounds: WriteBounds) -> Data:
     programs: dict[str, Any] = {}
     for run in runs:
         for verdict in run.verdicts:
-            it = verdict.litmus
-            one = programs.setdefault(it.name, {"files": it.files, "steps": it.steps, "seen": {}})
-            one["seen"][run.system.name] = sorted(verdict.seen)
+            litmus = verdict.litmus
+            entry = programs.setdefault(
+                litmus.name, {"files": litmus.files, "steps": litmus.steps, "seen": {}}
+            )
+            entry["seen"][run.system.name] = sorted(verdict.seen)
     return {
         "measured": f"Measured on {time.strftime('%Y-%m-%d')}: {kernel.sysname} "
         f"{_plain(kernel.release)}, {kernel.machine}; {', '.join(tools)}.",
@@ -69,22 +71,22 @@ def _plain(release: str) -> str:
 
 def read(page: Path) -> Data:
     """Read the JSON file that lies beside a page."""
-    found: Data = json.loads(page.with_suffix(".json").read_text(encoding="utf-8"))
-    return found
+    measured: Data = json.loads(page.with_suffix(".json").read_text(encoding="utf-8"))
+    return measured
 
 
-def write(page: Path, found: Data, shown: Iterable[str]) -> None:
+def write(page: Path, measured: Data, shown: Iterable[str]) -> None:
     """Write the JSON file, and a page with the programs that `shown` names."""
-    text = json.dumps(found, indent=1, ensure_ascii=False)
+    text = json.dumps(measured, indent=1, ensure_ascii=False)
     page.with_suffix(".json").write_text(f"{text}\n", encoding="utf-8")
-    page.write_text(render(found, shown), encoding="utf-8")
+    page.write_text(render(measured, shown), encoding="utf-8")
 
 
-def seen(found: Mapping[str, Any]) -> dict[tuple[str, str], list[str]]:
+def seen(measured: Mapping[str, Any]) -> dict[tuple[str, str], list[str]]:
     """Map each program and file system to the states that were left after the last step."""
     return {
         (name, system): states
-        for name, program in found["programs"].items()
+        for name, program in measured["programs"].items()
         for system, states in program["seen"].items()
     }
 
@@ -92,21 +94,26 @@ def seen(found: Mapping[str, Any]) -> dict[tuple[str, str], list[str]]:
 _COLUMNS = ("file system", "programs", "mounts", "seen", "outside")
 
 
-def render(found: Mapping[str, Any], shown: Iterable[str]) -> str:
+def render(measured: Mapping[str, Any], shown: Iterable[str]) -> str:
     """Return the text of the page, with the programs that `shown` names."""
-    lines = [_INTRODUCTION, found["measured"], "", _row(_COLUMNS), _row(["---"] * len(_COLUMNS))]
-    for system in found["file_systems"]:
+    lines = [_INTRODUCTION, measured["measured"], "", _row(_COLUMNS), _row(["---"] * len(_COLUMNS))]
+    for system in measured["file_systems"]:
         lines.append(
-            _row([f"{system[it]:,}" if it != "file system" else system[it] for it in _COLUMNS])
+            _row(
+                [
+                    f"{system[column]:,}" if column != "file system" else system[column]
+                    for column in _COLUMNS
+                ]
+            )
         )
-    lines += ["", found["bound"], "", "## Programs", ""]
+    lines += ["", measured["bound"], "", "## Programs", ""]
     lines += [
         "Each entry shows the files at the start, the steps, and the states that were left.",
         "",
     ]
     for name in shown:
-        if name in found["programs"]:
-            lines += _section(name, found["programs"][name])
+        if name in measured["programs"]:
+            lines += _section(name, measured["programs"][name])
     return "\n".join(lines)
 
 

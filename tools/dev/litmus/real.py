@@ -1,4 +1,4 @@
-"""Runs a litmus program in a mounted directory, and forces write-back between its steps.
+"""Litmus programs in a mounted directory, with forced write-back between their steps.
 
 A crash leaves whatever the kernel happened to write back. Each program therefore runs in several
 variants, which push different things to the disk after each step. A variant is not part of the
@@ -35,7 +35,7 @@ def variants(system: FileSystem) -> list[str]:
 
 
 class MountedDirectory(RealDirectory):
-    """Holds the root of a file system under test, and can force parts of it to the disk."""
+    """The root of a file system under test, parts of which can be forced to the disk."""
 
     def sync_all(self) -> None:
         """Make everything on this one file system durable."""
@@ -44,13 +44,15 @@ class MountedDirectory(RealDirectory):
     # --- between steps ------------------------------------------------------------------------
 
     def other_fsync(self) -> None:
+        """Force a commit of the journal, with an fsync of an unrelated file."""
         with open(self.root / OTHER, "ab", buffering=0) as file:
             file.write(b"o")  # A change of size always goes through the journal.
             os.fsync(file)
 
-    def write_back(self, share: Callable[[], bool] = lambda: True) -> None:
+    def write_back(self, is_chosen: Callable[[], bool] = lambda: True) -> None:
+        """Write the dirty pages of the chosen open files to the disk, without their metadata."""
         for fd in self._open.values():
-            if share():
+            if is_chosen():
                 kernel.write_back(fd)
 
     def commit(self) -> None:
@@ -58,23 +60,23 @@ class MountedDirectory(RealDirectory):
 
 
 def between(variant: str, system: FileSystem, seed: str) -> Callable[[MountedDirectory], None]:
-    """Return the function that a variant calls after each step."""
-    does: dict[str, Callable[[MountedDirectory], None]] = {
+    """Return the function that forces a variant's kind of write-back after each step."""
+    actions: dict[str, Callable[[MountedDirectory], None]] = {
         "plain": lambda directory: None,
         "other-fsync": MountedDirectory.other_fsync,
         "write-back": MountedDirectory.write_back,
         "closing": MountedDirectory.close,
     }
     if system.commits_apart:
-        does["commit"] = MountedDirectory.commit
-    if variant in does:
-        return does[variant]
-    chance = random.Random(f"{seed} {variant}")
-    some: list[Callable[[MountedDirectory], None]] = [
-        *does.values(),
-        lambda directory: directory.write_back(lambda: chance.random() < 0.5),
+        actions["commit"] = MountedDirectory.commit
+    if variant in actions:
+        return actions[variant]
+    rng = random.Random(f"{seed} {variant}")
+    choices: list[Callable[[MountedDirectory], None]] = [
+        *actions.values(),
+        lambda directory: directory.write_back(lambda: rng.random() < 0.5),
     ]
-    return lambda directory: chance.choice(some)(directory)
+    return lambda directory: rng.choice(choices)(directory)
 
 
 def set_up(directory: MountedDirectory, start: CrashState) -> None:

@@ -36,10 +36,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    known = {spec(it).rpartition(".")[2]: it for it in all_stores()}
+    known = {spec(store).rpartition(".")[2]: store for store in all_stores()}
     stores = [named("store", name, known) for name in args.store or known]
-    names = [spec(it) for it in stores if it.peer.version is not None]
-    for missing in sorted({it.peer.distribution for it in stores if spec(it) not in names}):
+    names = [spec(store) for store in stores if store.peer.version is not None]
+    for missing in sorted(
+        {store.peer.distribution for store in stores if spec(store) not in names}
+    ):
         print(f"{missing} is left out, because it is not installed or too old.", file=sys.stderr)
     data: dict[str, Measured] = {}
     with Progress("testing", len(names), "stores") as progress:
@@ -49,7 +51,7 @@ def run(args: argparse.Namespace) -> int:
     if args.write is not None:
         page.write(Path(args.write), page.read(Path(args.write)) | data)
     if args.json:
-        print_json({"stores": [asdict(it) for it in data.values()]})
+        print_json({"stores": [asdict(measured) for measured in data.values()]})
     elif args.write is None:
         print(page.render(data), end="")
     return ExitCode.OK if len(names) == len(stores) else ExitCode.INCONCLUSIVE

@@ -1,4 +1,4 @@
-"""Generate the last part of docs/results.md from the data in docs/results.json.
+"""The last part of docs/results.md, which is generated from docs/results.json.
 
 `./dev results --write` replaces the stores that it has measured. That part depends only on the data
 and on the descriptions in the adapters.
@@ -51,21 +51,21 @@ def read(page: Path) -> dict[str, Measured]:
     """Return the data of a page by store. They are empty if nothing was measured yet."""
     file = page.with_suffix(".json")
     stores = json.loads(file.read_text(encoding="utf-8")) if file.exists() else []
-    return {it["spec"]: _measured(it) for it in stores}
+    return {store["spec"]: _measured(store) for store in stores}
 
 
 def _measured(values: dict[str, Any]) -> Measured:
     """Rebuild a `Measured` from the result of `asdict`."""
     outcomes = {
-        kind: Outcome(**it | {"bug": it["bug"] and Bug(**it["bug"])})
-        for kind, it in values["outcomes"].items()
+        kind: Outcome(**fields | {"bug": fields["bug"] and Bug(**fields["bug"])})
+        for kind, fields in values["outcomes"].items()
     }
     return Measured(values["spec"], values["version"], values["environment"], outcomes)
 
 
 def write(page: Path, data: Mapping[str, Measured]) -> None:
     """Write the data, and the part of the page that shows them."""
-    text = json.dumps([asdict(it) for it in _in_order(data)], indent=1, ensure_ascii=False)
+    text = json.dumps([asdict(store) for store in _in_order(data)], indent=1, ensure_ascii=False)
     page.with_suffix(".json").write_text(f"{text}\n", encoding="utf-8")
     by_hand = page.read_text(encoding="utf-8").partition(MARKER)[0] if page.exists() else ""
     page.write_text(by_hand + render(data), encoding="utf-8")
@@ -81,26 +81,27 @@ def render(data: Mapping[str, Measured]) -> str:
 
 
 def _parts(stores: Sequence[Measured]) -> Iterator[str]:
+    """Yield the Markdown blocks: the table of results, the findings, and the adapters."""
     yield MARKER
     yield "## Other stores"
     yield _READING
     rows = (
-        (_peer(it).name, it.version, _setting(it), *(_cell(it, kind) for kind in KINDS))
-        for it in stores
+        (_peer(store).name, store.version, _setting(store), *(_cell(store, kind) for kind in KINDS))
+        for store in stores
     )
     yield _table(("store", "version", "setting", *KINDS.values()), rows)
-    environments = dict.fromkeys(it.environment for it in stores)
+    environments = dict.fromkeys(store.environment for store in stores)
     yield f"The stores were measured on {', and on '.join(environments)}."
-    names = {it.spec for it in stores}
-    if others := [it for it in map(spec, all_stores()) if it not in names]:
-        listed = ", ".join(f"`{it.rpartition('.')[2]}`" for it in others)
+    names = {store.spec for store in stores}
+    if others := [name for name in map(spec, all_stores()) if name not in names]:
+        listed = ", ".join(f"`{name.rpartition('.')[2]}`" for name in others)
         yield (
             f"These adapters have not been measured with the present suite: {listed}. "
             "`./dev results --store NAME` measures one."
         )
     yield "Each run ended at its first finding, which is shown below."
-    for name, settings in groupby(stores, lambda it: _peer(it).name):
-        if lines := [line for it in settings for line in _findings(it)]:
+    for name, settings in groupby(stores, lambda store: _peer(store).name):
+        if lines := [line for store in settings for line in _findings(store)]:
             yield f"### {name}"
             yield "\n".join(lines)
     yield _ADAPTERS
@@ -114,15 +115,17 @@ def _table(headers: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
 
 
 def _peer(store: Measured) -> Peer:
+    """Return the description that a store's adapter gives of the other project."""
     return store_named(store.spec).peer
 
 
 def _setting(store: Measured) -> str:
+    """Return the name of a store's setting, without the explanation that follows it."""
     return _peer(store).setting.partition(":")[0].partition(";")[0]
 
 
 def _cell(store: Measured, kind: str) -> str:
-    """Return the result of one store and kind of interruption, with a link to its finding."""
+    """Return the result of one store and kind of fault, with a link to its finding."""
     outcome = store.outcomes[kind]
     if bug := outcome.bug:
         anchor = re.sub(r"[^\w\- ]", "", _peer(store).name.lower()).replace(" ", "-")
@@ -135,6 +138,7 @@ def _cell(store: Measured, kind: str) -> str:
 
 
 def _findings(store: Measured) -> Iterator[str]:
+    """Yield a Markdown list item for each finding in a store, with the command that repeats it."""
     for kind, heading in KINDS.items():
         outcome = store.outcomes[kind]
         if bug := outcome.bug:

@@ -1,4 +1,4 @@
-"""Run the conformance suite on the stores of other projects, and collect the results.
+"""Runs of the conformance suite on the stores of other projects.
 
 Each store gets one scenario with plain kills, and with plain power cuts under the model of ext4.
 Every setting is expected to keep all acknowledged changes, even one that is not meant to, because
@@ -24,14 +24,14 @@ from lychgate_conformance.capabilities import as_word
 SCENARIO = "| open task:a task:b dead:a done:a |"
 """A new store gets two tasks, and one of them becomes a dead task."""
 KINDS = {"kill": "process kill", "power-cut": "power cut"}
-"""The page has a column with this heading for each of these kinds of interruption."""
+"""The heading of the page's column for each kind of fault."""
 _MODEL = "ext4"
 _TEXT_MAX = 240
 
 
 @dataclass(frozen=True)
 class Bug:
-    """This is the part of a finding that the page shows."""
+    """The part of a finding that the page shows."""
 
     effect: str
     text: str
@@ -40,11 +40,11 @@ class Bug:
 
 @dataclass(frozen=True)
 class Outcome:
-    """This is the result of one kind of interruption on one store."""
+    """The result of one kind of fault on one store."""
 
     verdict: str
     reason: str
-    """If nothing was tested, this says why."""
+    """The reason, if nothing was tested."""
     runs: int = 0
     crash_states: int = 0
     command: str = ""
@@ -53,7 +53,7 @@ class Outcome:
 
 @dataclass(frozen=True)
 class Measured:
-    """This holds the results of one store with one setting."""
+    """The results of one store with one setting."""
 
     spec: str
     version: str
@@ -62,11 +62,11 @@ class Measured:
 
 
 def store_named(name: str) -> type[Listed]:
-    return next(it for it in all_stores() if spec(it) == name)
+    return next(store for store in all_stores() if spec(store) == name)
 
 
 def measure(name: str) -> Measured:
-    """Try each kind of interruption on the store of this name, which must be installed."""
+    """Try each kind of fault on the store of this name, which must be installed."""
     store = store_named(name)
     assert store.peer.version is not None, f"{name} is not installed"
     environment = (
@@ -80,30 +80,34 @@ def measure(name: str) -> Measured:
 def _outcome(store: type[Listed], kind: str) -> Outcome:
     """Run the scenario up to its first failure."""
     # Without `survives_process_kill`, no kill and no failed call comes before a power cut.
-    more = {"survives_process_kill": kind == "kill", **(DURABLE if kind == "power-cut" else {})}
+    capabilities = {
+        "survives_process_kill": kind == "kill",
+        **(DURABLE if kind == "power-cut" else {}),
+    }
     server = _server(store.peer) if store.peer.server else None
     options = Options((kind,), SCENARIO, model=_MODEL, fail_fast=True, shrinks=False)
-    report = run(Target(spec(store), more, server), options)
-    [guarantee] = (it for it in report.guarantees if it.kind == kind)
-    words = ["lychgate", "conform", spec(store), "--only", kind, "--scenario", SCENARIO]
-    words += ["--fail-fast"] + (["--model", _MODEL] if kind == "power-cut" else [])
-    for name, value in more.items():
-        words += ["--capability", f"{name}={as_word(value)}"]
+    report = run(Target(spec(store), capabilities, server), options)
+    [guarantee] = (result for result in report.guarantees if result.kind == kind)
+    command = ["lychgate", "conform", spec(store), "--only", kind, "--scenario", SCENARIO]
+    command += ["--fail-fast"] + (["--model", _MODEL] if kind == "power-cut" else [])
+    for name, value in capabilities.items():
+        command += ["--capability", f"{name}={as_word(value)}"]
     for option, text in (("--server", store.peer.server), ("--server-setup", store.peer.setup)):
-        words += [option, text] if text else []
+        command += [option, text] if text else []
     return Outcome(
         str(guarantee.verdict),
         guarantee.reason,
         guarantee.tally.passed + guarantee.tally.failed,
         guarantee.tally.crash_states,
-        shlex.join(words),
+        shlex.join(command),
         next(map(_bug, report.findings), None),
     )
 
 
 def _server(peer: Peer) -> ServerCommand:
-    words, setup = (tuple(shlex.split(it)) for it in (peer.server, peer.setup))
-    return ServerCommand(words, setup, user="nobody" if os.geteuid() == 0 else "")
+    """Return how to start a store's server. Root runs it as the user `nobody`."""
+    command, setup = (tuple(shlex.split(line)) for line in (peer.server, peer.setup))
+    return ServerCommand(command, setup, user="nobody" if os.geteuid() == 0 else "")
 
 
 def _bug(finding: Finding) -> Bug:

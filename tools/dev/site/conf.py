@@ -36,7 +36,7 @@ html_copy_source = html_show_copyright = False
 
 
 class TlaLexer(RegexLexer):  # type: ignore[misc]  # Pygments has no type annotations.
-    """Colours TLA+, for which Pygments has no lexer."""
+    """A lexer for TLA+, which Pygments lacks."""
 
     tokens = {
         "root": [

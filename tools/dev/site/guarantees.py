@@ -1,4 +1,4 @@
-"""Builds the table of what each file system guarantees, as HTML for the site.
+"""The table of what each file system guarantees, as HTML for the site.
 
 Each cell of the table opens a small program and the states that it has left.
 """
@@ -21,14 +21,14 @@ _EVERYWHERE = "any POSIX file system"
 
 def table(measured: Path) -> str:
     """Return the table of the crash handbook as HTML that the reader can filter."""
-    left = seen(read(measured))
-    heads = "".join(f'<th scope="col">{it}</th>' for it in (*_SYSTEMS.values(), _EVERYWHERE))
+    seen_states = seen(read(measured))
+    heads = "".join(f'<th scope="col">{name}</th>' for name in (*_SYSTEMS.values(), _EVERYWHERE))
     rows = []
     for title, expectations in GROUPS:
         rows.append(f'<tbody><tr><th colspan="5" scope="rowgroup">{escape(title)}</th></tr>')
-        for it in expectations:
-            cells = "".join(_cells(it, left))
-            rows.append(f'<tr class="row"><th scope="row">{escape(it.text)}</th>{cells}</tr>')
+        for expected in expectations:
+            cells = "".join(_cells(expected, seen_states))
+            rows.append(f'<tr class="row"><th scope="row">{escape(expected.text)}</th>{cells}</tr>')
         rows.append("</tbody>")
     return f"""
 <p>Each row is something that programs rely on after a power cut. Click a cell to see the
@@ -46,40 +46,43 @@ in the <a href="docs/crash-handbook.html#the-rules">crash handbook</a>.</p>
 document.getElementById("narrow").addEventListener("input", (event) => {{
   const wanted = event.target.value.toLowerCase().split(/\\s+/);
   for (const row of document.querySelectorAll(".guarantees .row"))
-    row.hidden = !wanted.every((it) => row.textContent.toLowerCase().includes(it));
+    row.hidden = !wanted.every((term) => row.textContent.toLowerCase().includes(term));
 }});
 </script>"""
 
 
-def _cells(it: Expectation, left: dict[tuple[str, str], list[str]]) -> Iterator[str]:
-    program = next(one for one in LITMUS if one.name == it.program)
-    found = {label: left[it.program, name] for name, label in _SYSTEMS.items()}
+def _cells(
+    expectation: Expectation, seen_states: dict[tuple[str, str], list[str]]
+) -> Iterator[str]:
+    """Yield a table cell for each file system, with its verdict and a popover of crash states."""
+    program = next(litmus for litmus in LITMUS if litmus.name == expectation.program)
+    found = {label: seen_states[expectation.program, name] for name, label in _SYSTEMS.items()}
     for system, states in [*found.items(), (_EVERYWHERE, portable(program))]:
-        bad = it.broken_by(states)
-        place = f"{it.program}-{re.sub('[^a-z0-9]', '', system.lower())}"
+        bad = expectation.broken_by(states)
+        popover_id = f"{expectation.program}-{re.sub('[^a-z0-9]', '', system.lower())}"
         tone, verdict = ("bad", "✗ may break") if bad else ("good", "✓ holds")
         calls = "".join(
-            f"<li><code>{escape(in_words(one))}</code></li>" for one in program.steps.split(";")
+            f"<li><code>{escape(in_words(step))}</code></li>" for step in program.steps.split(";")
         )
         states_left = "".join(
             f'<li class="{"bad" if state in bad else "good"}">{"✗" if state in bad else "✓"} '
-            f"{escape(said(state))}</li>"
-            for state in sorted(states, key=lambda one: one not in bad)
+            f"{escape(describe_state(state))}</li>"
+            for state in sorted(states, key=lambda state: state not in bad)
         )
         source = "the model allows" if system == _EVERYWHERE else "a real kernel has left"
         yield f"""<td>
-<button type="button" class="{tone}" popovertarget="{place}">{verdict}</button>
-<div popover id="{place}"><h2>{escape(it.text)}</h2>
-<p>Before: {escape(said(program.files))}</p><ol>{calls}</ol>
+<button type="button" class="{tone}" popovertarget="{popover_id}">{verdict}</button>
+<div popover id="{popover_id}"><h2>{escape(expectation.text)}</h2>
+<p>Before: {escape(describe_state(program.files))}</p><ol>{calls}</ol>
 <p><strong class="bad">⚡ The power fails.</strong> On {escape(system)}, {source} these states:</p>
-<ul>{states_left}</ul><p>Try it: <code>./dev litmus {it.program}</code> ·
-<a href="docs/litmus.html#{it.program}">evidence</a></p></div></td>"""
+<ul>{states_left}</ul><p>Try it: <code>./dev litmus {expectation.program}</code> ·
+<a href="docs/litmus.html#{expectation.program}">evidence</a></p></div></td>"""
 
 
 _BYTES = {"a": "old", "b": "new", "c": "newer", ".": "NUL", "w": "old", "z": "foreign"}
 
 
-def said(state: str) -> str:
+def describe_state(state: str) -> str:
     """Put a litmus state into words: `f=10a+5.` becomes "f: 10 old bytes, 5 NUL bytes"."""
     files = []
     for part in state.split():
@@ -90,6 +93,9 @@ def said(state: str) -> str:
         elif content and not runs:
             files.append(f"{name}: another name of {content}")
         else:
-            told = [f"{n} {_BYTES.get(it, it)} byte{'s' * (n != '1')}" for n, it in runs]
-            files.append(f"{name}: {', '.join(told) or 'empty'}")
+            phrases = [
+                f"{count} {_BYTES.get(letter, letter)} byte{'s' * (count != '1')}"
+                for count, letter in runs
+            ]
+            files.append(f"{name}: {', '.join(phrases) or 'empty'}")
     return "; ".join(files) or "no file"

@@ -1,4 +1,4 @@
-"""Checks that every link of a site leads somewhere, and that no page loads from the network.
+"""The check that every link of a site has a target, and that nothing loads from the network.
 
 Sphinx checks the links of Markdown, but not those in the HTML that we generate.
 """
@@ -12,7 +12,7 @@ from urllib.parse import unquote
 
 
 class _PageLinks(HTMLParser):
-    """Collects the anchors of a page, its links, and the resources that it loads."""
+    """The anchors of a page, its links, and the resources that it loads."""
 
     def __init__(self, path: Path) -> None:
         super().__init__()
@@ -33,19 +33,19 @@ class _PageLinks(HTMLParser):
 def broken(directory: Path) -> list[str]:
     """Return a message for each link without a target, and for each resource from the network."""
     pages = {path.resolve(): _PageLinks(path) for path in sorted(directory.rglob("*.html"))}
-    found = []
+    problems = []
     for path, page in pages.items():
         name = path.relative_to(directory.resolve())
         for target in [*page.links, *page.resources]:
             if re.match(r"[a-z][a-z0-9+.-]*:", target):
                 if target in page.resources:
-                    found.append(f"{name}: {target} would be loaded from the network")
+                    problems.append(f"{name}: {target} would be loaded from the network")
                 continue
             where, _, fragment = target.partition("#")
             where = where.partition("?")[0]
             linked = (path.parent / unquote(where)).resolve() if where else path
             if not linked.is_file():
-                found.append(f"{name}: {target}: no such file")
+                problems.append(f"{name}: {target}: no such file")
             elif fragment and linked in pages and unquote(fragment) not in pages[linked].ids:
-                found.append(f"{name}: {target}: no such place on the page")
-    return found
+                problems.append(f"{name}: {target}: no such place on the page")
+    return problems

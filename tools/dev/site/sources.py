@@ -1,4 +1,4 @@
-"""Writes the input of Sphinx, which is the Markdown of the checkout with what GitHub cannot show.
+"""The input of Sphinx, which is the Markdown of the checkout with what GitHub cannot show.
 
 The pages in the checkout have no directives, so that they read well on GitHub. This module adds the
 navigation, the steppers of the chapters, the lessons, the docstrings of the API reference, and a
@@ -22,7 +22,7 @@ from lychgate_tools.page.lessons import render
 from lychgate_tools.page.lessons.lesson import LESSONS
 
 API_ENTRY = re.compile(r"(?m)^- \[`([\w.]+)`\]\(.*\)$")
-"""Matches a line of docs/api.md that stands for the documentation of one public name."""
+"""A line of docs/api.md that stands for the documentation of one public name."""
 
 _PAGES = ("*.md", "docs/**/*.md", "spec/README.md", "spec/*/README.md", "model_tests/README.md")
 _LINK = re.compile(r"\]\(([\w./-]+)(#[\w-]+)?\)")

@@ -1,4 +1,4 @@
-"""Reads the verdicts on each protocol from the reports of one run.
+"""The verdicts on each protocol, as read from the reports of one run.
 
 A verdict is made of findings, and each finding comes from one entry of a report. Whatever a report
 lacks counts as not checked.
@@ -90,6 +90,7 @@ def rows(reports: Reports) -> list[Row]:
 
 
 def _tlc(protocol: Protocol, report: Report) -> Verdict:
+    """Return TLC's verdict on a protocol: two correct models hold, and its broken one fails."""
     results = {result["name"]: result for result in report["models"]}
     findings = [
         _guarantees(protocol, results.get(MODEL)),
@@ -104,7 +105,7 @@ def _guarantees(protocol: Protocol, result: Report | None) -> Finding:
     if result is None:
         return _model(MODEL, result)
     violated = result["verdict"].removeprefix("violates ")
-    resting = [it for it in PROTOCOLS if violated in it.guarantees]
+    resting = [candidate for candidate in PROTOCOLS if violated in candidate.guarantees]
     if protocol in resting:
         others = f" and on {counted(len(resting) - 1, 'other')}" if len(resting) > 1 else ""
         sentence = f"`{MODEL}` violates `{violated}`, which rests on this protocol{others}."
@@ -126,6 +127,7 @@ def _guarantees(protocol: Protocol, result: Report | None) -> Finding:
 
 
 def _model(name: str, result: Report | None) -> Finding:
+    """Say whether TLC gave the expected result for one model."""
     if result is None:
         return Finding(Status.NOT_CHECKED, f"TLC did not check `{name}`.")
     if result["verdict"].startswith("error"):
@@ -147,6 +149,7 @@ def _model(name: str, result: Report | None) -> Finding:
 
 
 def _machine(protocol: Protocol, report: Report) -> Verdict:
+    """Return the Hypothesis machine's verdict, from the edges it took of a protocol's actions."""
     if any(row["failure"] for row in report["models"]):
         # The step at which the machine notices a bug may belong to another protocol than the bug.
         sentence = (
@@ -158,10 +161,10 @@ def _machine(protocol: Protocol, report: Report) -> Verdict:
     actions = protocol.actions
     findings, untried, total = [], list(actions), 0
     for row in rows:
-        shares = {it: row["actions"][it] for it in actions if it in row["actions"]}
+        shares = {action: row["actions"][action] for action in actions if action in row["actions"]}
         if tried := [action for action, share in shares.items() if share["taken"]]:
             taken, edges = (
-                sum(it[count] for it in shares.values()) for count in ("taken", "edges")
+                sum(coverage[count] for coverage in shares.values()) for count in ("taken", "edges")
             )
             share = f"{taken:,} of {counted(edges, 'edge')} of {_listed(tried)}"
             findings.append(
@@ -177,14 +180,15 @@ def _machine(protocol: Protocol, report: Report) -> Verdict:
 
 
 def _suite(protocol: Protocol, report: Report) -> Verdict:
-    guarantees = {it["kind"]: it for it in report["guarantees"]}
+    """Return the conformance suite's verdict, from the scenarios and faults of a protocol."""
+    guarantees = {guarantee["kind"]: guarantee for guarantee in report["guarantees"]}
     findings = [_sweep(guarantees[kind], name) for kind, name in protocol.sweeps]
     tallies = (guarantees[kind]["scenarios"].get(name, {}) for kind, name in protocol.sweeps)
-    return Verdict(findings, counted(sum(it.get("passed", 0) for it in tallies), "run"))
+    return Verdict(findings, counted(sum(tally.get("passed", 0) for tally in tallies), "run"))
 
 
 def _sweep(guarantee: Report, name: str) -> Finding:
-    """Say what one kind of interruption has done to one scenario."""
+    """Say whether the scenario `name` has passed under the kind of fault of `guarantee`."""
     subject = f"The scenario `{name}` with `{guarantee['kind']}`"
     tally = guarantee["scenarios"].get(name, {})
     if failed := tally.get("failed"):

@@ -1,4 +1,4 @@
-"""Shows the verdicts of one run as a page for a person."""
+"""The HTML page with the verdicts of one run."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ class Part(NamedTuple):
 def render(reports: Reports, parts: Sequence[Part], verdict: str, left_out: str) -> str:
     """Return the page. Its links work if it is saved next to the reports."""
     table = rows(reports)
-    statuses = {it.status for row in table for it in row.verdicts}
+    statuses = {cell.status for row in table for cell in row.verdicts}
     tone = "good" if statuses == {Status.PASSED} else "note"
     if not all(part.has_passed for part in parts):
         tone = "bad"
@@ -65,7 +65,7 @@ def render(reports: Reports, parts: Sequence[Part], verdict: str, left_out: str)
 several rows fail. <code>./dev site site/</code> builds the pages that explain each protocol.</p>
 {"".join(_failures(reports))}
 <h2>What this run left out</h2>
-<ul>{"".join(f"<li>{draw.marked_up(it)}</li>" for it in _omissions(reports, left_out))}</ul>
+<ul>{"".join(f"<li>{draw.marked_up(text)}</li>" for text in _omissions(reports, left_out))}</ul>
 <h2>What this run did</h2>
 <ul class="parts">{"".join(map(_part, parts))}</ul>
 </main>
@@ -83,8 +83,8 @@ def _row(row: Row, tlc: Report | None) -> str:
 def _cell(check: str, verdict: Verdict) -> str:
     tone, sign = _LOOKS[verdict.status]
     findings = "".join(
-        f'<li class="{_LOOKS[it.status][0]}">{draw.marked_up(it.sentence)}</li>'
-        for it in verdict.findings
+        f'<li class="{_LOOKS[finding.status][0]}">{draw.marked_up(finding.sentence)}</li>'
+        for finding in verdict.findings
     )
     badge = f'<strong class="badge {tone}">{sign} {verdict.status.value}</strong>'
     return f'<td data-check="{check}">{badge}<ul>{findings}</ul></td>'
@@ -113,7 +113,9 @@ def _counterexample(result: Report, tlc: Report, broken: str = "") -> str:
         {variable: parse(value) for variable, value in state["values"].items()}
         for state in result["trace"]
     ]
-    behaviour = from_dead_letter.Behaviour(states, [it["action"] for it in result["trace"][1:]])
+    behaviour = from_dead_letter.Behaviour(
+        states, [state["action"] for state in result["trace"][1:]]
+    )
     module = given_spec(tlc["spec"]).modules()[MODEL]
     violated = result["verdict"].removeprefix("violates ")
     try:
@@ -148,6 +150,7 @@ def _failure(title: str, evidence: str, command: str) -> str:
 
 
 def _omissions(reports: Reports, left_out: str) -> Iterator[str]:
+    """Yield a sentence for each thing that the run has left out or only sampled."""
     yield left_out
     for row in reports.machine["models"] if reports.machine else ():
         if not row["failure"] and row["taken"] < row["edges"]:
@@ -155,10 +158,10 @@ def _omissions(reports: Reports, left_out: str) -> Iterator[str]:
                 f"The Hypothesis machine took {row['taken']:,} of {row['edges']:,} edges of "
                 f"`{row['model']}`. `./dev walk {row['model']}` takes them all."
             )
-    for it in reports.suite["guarantees"] if reports.suite else ():
-        if it["left_out"]:
-            strikes = counted(it["left_out"], "interruption")
-            yield f"For `{it['kind']}`, the suite took a sample, and left out {strikes}."
+    for guarantee in reports.suite["guarantees"] if reports.suite else ():
+        if guarantee["left_out"]:
+            faults = counted(guarantee["left_out"], "interruption")
+            yield f"For `{guarantee['kind']}`, the suite took a sample, and left out {faults}."
 
 
 def _part(part: Part) -> str:
