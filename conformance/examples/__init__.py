@@ -1,4 +1,4 @@
-"""These example adapters and stores are meant to be read and copied. They are not installed.
+"""Example adapters and stores to read and copy. They are not installed.
 
     node_adapter.mjs    a task store on one append-only log, with its adapter, in Node.js
     ruby_adapter.rb     such a store and adapter in Ruby

@@ -1,4 +1,4 @@
-"""`KeyValue` and `Fifo` are examples of plain stores on SQLite (see `plain_store`)."""
+"""Two examples of plain stores on SQLite (see `plain_store`)."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import ClassVar
 
 
 class _Table:
-    """Opens a database with one table. `sqlite_store` explains why it needs `EXTRA`."""
+    """A database with one table. `sqlite_store` explains why it needs `EXTRA`."""
 
     table: ClassVar[str]
     pragmas: ClassVar[tuple[str, ...]] = ("journal_mode = DELETE", "synchronous = EXTRA")
@@ -25,7 +25,7 @@ class _Table:
 
 
 class KeyValue(_Table):
-    """This is a key-value store with `put`, `get`, `delete` and `list`."""
+    """A key-value store with `put`, `get`, `delete` and `list`."""
 
     table = "items (key TEXT PRIMARY KEY, value TEXT NOT NULL)"
 
@@ -44,7 +44,7 @@ class KeyValue(_Table):
 
 
 class Fifo(_Table):
-    """This is a plain queue with `push` and `pop`."""
+    """A plain queue with `push` and `pop`."""
 
     table = "items (place INTEGER PRIMARY KEY AUTOINCREMENT, value TEXT NOT NULL)"
 

@@ -16,11 +16,11 @@ from lychgate_conformance import Options, Report, Target, Verdict, run
 from lychgate_conformance.mutants import Mutant, catalogue
 
 _BROKEN_EDIT = re.compile(r"\b(Name|UnboundLocal|Attribute|Import|Reference|NoMethod)Error\b")
-"""These errors come from an edit that no longer suits its store, and not from its bug."""
+"""The errors that come from an edit that no longer suits its store, and not from its bug."""
 
 
 class Catch(NamedTuple):
-    """This part of a run catches a mutant. Its three words are the note `suite`."""
+    """The part of a run that catches a mutant, as the mutant's note `suite` gives it."""
 
     kind: str
     scenario: str
@@ -32,7 +32,7 @@ class Catch(NamedTuple):
 
 def suite_mutants() -> dict[str, Mutant]:
     """Return the mutants that the suite must catch, by name."""
-    return {name: it for name, it in catalogue().items() if "suite" in it.notes}
+    return {name: mutant for name, mutant in catalogue().items() if "suite" in mutant.notes}
 
 
 def catch_of(mutant: Mutant) -> Catch:
@@ -43,7 +43,7 @@ def missing_program(mutant: Mutant) -> str:
     """Return the name of a program that the trial needs and this machine lacks, or ""."""
     needs_strace = "suite" not in mutant.notes or catch_of(mutant).kind == "power-cut"
     needed = (mutant.program, "strace" if needs_strace else "")
-    return next((it for it in needed if it and shutil.which(it) is None), "")
+    return next((program for program in needed if program and shutil.which(program) is None), "")
 
 
 def problem(mutant: Mutant) -> str:
@@ -53,7 +53,7 @@ def problem(mutant: Mutant) -> str:
     for finding in report.findings:
         if _BROKEN_EDIT.search(finding.text):
             return f"its edit is broken: {finding.text}"
-    if not any(it.effect == catch.effect for it in report.findings):
+    if not any(finding.effect == catch.effect for finding in report.findings):
         return f"the suite must report {catch.effect}, but {_outcome(report)}"
     return _control_problem(mutant.backend, catch.kind, catch.scenario)
 
@@ -63,7 +63,7 @@ def _control_problem(backend: str, kind: str, scenario: str) -> str:
     report = _run(Mutant("control", "", backend), kind, scenario)
     # The correct store may make no system call where its mutant does, so "not tested" is good too.
     is_good = not report.findings and all(
-        it.verdict is not Verdict.ERROR for it in report.guarantees
+        guarantee.verdict is not Verdict.ERROR for guarantee in report.guarantees
     )
     return "" if is_good else f"without the bug, {_outcome(report)}"
 
@@ -71,7 +71,7 @@ def _control_problem(backend: str, kind: str, scenario: str) -> str:
 def search(mutant: Mutant) -> Catch | None:
     """Return the first part of the default run that catches a mutant, if there is one."""
     findings = _run(mutant).findings
-    return next((Catch(it.kind, it.name, it.effect) for it in findings), None)
+    return next((Catch(finding.kind, finding.name, finding.effect) for finding in findings), None)
 
 
 def _run(mutant: Mutant, kind: str = "", scenario: str = "") -> Report:
@@ -83,7 +83,10 @@ def _run(mutant: Mutant, kind: str = "", scenario: str = "") -> Report:
 
 
 def _outcome(report: Report) -> str:
-    found = [f"it reports {it.effect}: {it.text}" for it in report.findings]
-    due = (it for it in report.guarantees if it.is_due)
-    verdicts = (f"{it.kind} has the verdict {it.verdict} {it.reason}" for it in due)
+    found = [f"it reports {finding.effect}: {finding.text}" for finding in report.findings]
+    due = (guarantee for guarantee in report.guarantees if guarantee.is_due)
+    verdicts = (
+        f"{guarantee.kind} has the verdict {guarantee.verdict} {guarantee.reason}"
+        for guarantee in due
+    )
     return "; ".join(found or verdicts)

@@ -1,4 +1,4 @@
-"""This package runs a backend behind the adapter protocol of docs/protocol.md.
+"""The processes that run a backend behind the adapter protocol of docs/protocol.md.
 
 worker           is one adapter process, as the suite sees it
 launch           turns a forked child into that process
@@ -7,5 +7,6 @@ python_adapter   speaks the protocol for any Python object with the seven method
 queue_check      lets that adapter say whether `Queue` accepts the object
 plain_store      makes a backend of a key-value store or a plain queue
 resolve          finds a Python backend by its name
-served, warden   start and stop the server of `--server`
+server           starts and stops the server of `--server`
+supervisor       is the parent of that server, and ends all its processes
 """

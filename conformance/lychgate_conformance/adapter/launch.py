@@ -30,12 +30,12 @@ from lychgate_conformance.errors import SuiteError
 from lychgate_conformance.linux.procfs import libc
 
 Program = str | Factory | tuple[str, ...]
-"""A backend is the name of a Python factory, the factory itself, or the command of an adapter."""
+"""A backend: the name of a Python factory, the factory itself, or the command of an adapter."""
 
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
 
 _DESCRIPTORS_MAX = 1024
-"""Most systems have this limit, so a backend that leaks descriptors fails as it would there."""
+"""The limit of most systems, so that a backend that leaks descriptors fails as it would there."""
 _FILE_BYTES_MAX = 2 << 30
 _BOOT_ID = b"/proc/sys/kernel/random/boot_id"
 _PR_SET_PTRACER = 0x59616D61
@@ -58,13 +58,14 @@ def stop_signals_blocked() -> Iterator[None]:
 def become(
     program: Program, streams: tuple[int, int, int], channel: socket.socket | None, boot: int
 ) -> NoReturn:
-    """Serve a backend on these standard streams, behind a gate if there is a channel for one.
+    """Turn this forked child into the adapter of `program`, with these three standard streams.
 
-    `boot` counts the power cuts that this process is to believe in.
+    If there is a `channel`, install the fault injector's seccomp filter, and send its listener
+    there. `boot` counts the simulated power cuts so far, each of which changes the boot id.
     """
-    code = 1
+    exit_code = 1
     try:
-        _leave_the_suite(streams, channel)
+        _detach_from_suite(streams, channel)
         if boot:
             with suppress(OSError):  # The report says so, because it asks `can_show_boot_id`.
                 _show_boot_id(boot)
@@ -72,27 +73,28 @@ def become(
             signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores it, and exec keeps that.
             os.execvp(program[0], program)
         _serve_and_exit(CheckingAdapter(resolve(program), {}))
-        code = 0
+        exit_code = 0
     except (SuiteError, OSError) as error:
         os.write(2, f"{error}\n".encode(errors="replace"))
     except BaseException:  # The backend may raise anything, even SystemExit.
         os.write(2, traceback.format_exc().encode(errors="replace"))
     finally:
-        os._exit(code)
+        os._exit(exit_code)
 
 
-def _leave_the_suite(streams: tuple[int, int, int], channel: socket.socket | None) -> None:
+def _detach_from_suite(streams: tuple[int, int, int], channel: socket.socket | None) -> None:
+    """Drop what this child has inherited from the suite, and set its streams and limits."""
     os.setsid()  # The suite decides what Ctrl-C does to this process, and kills its whole group.
     if sys.platform == "linux":
         with suppress(OSError):  # Only Yama knows this call, and would keep strace from attaching.
             libc("prctl", _PR_SET_PTRACER, os.getppid(), 0, 0, 0)
     gc.freeze()  # No object of the suite may be collected here, and close a descriptor.
     atexit._clear()
-    for number in STOP_SIGNALS:
-        signal.signal(number, signal.SIG_DFL)
+    for signal_number in STOP_SIGNALS:
+        signal.signal(signal_number, signal.SIG_DFL)
     signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
-    for standard, fd in enumerate(streams):
-        os.dup2(fd, standard)
+    for standard_fd, fd in enumerate(streams):
+        os.dup2(fd, standard_fd)
     if channel is not None:
         injector.install(channel)
     os.closerange(3, min(os.sysconf("SC_OPEN_MAX"), 1 << 16))

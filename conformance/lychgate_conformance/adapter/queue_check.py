@@ -13,12 +13,12 @@ from lychgate.errors import ConfigError
 from lychgate_conformance.adapter.python_adapter import Adapter, Json
 
 _UNTESTED = ("add_tasks", "adopt_tasks", "as_store", "codec", "depth", "stats")
-"""A queue uses these members if a backend has them, but the protocol has no request for them."""
+"""The optional members of a backend that a queue uses, but for which there is no request."""
 
 
 @dataclass(frozen=True)
 class QueueCheck:
-    """What a queue makes of a backend."""
+    """The result of the check that `Queue` makes of a backend."""
 
     rejection: str
     """The message with which `Queue` rejects the backend, or "" if it accepts it."""
@@ -29,6 +29,7 @@ class QueueCheck:
 
 
 def queue_check(store: object) -> QueueCheck:
+    """Check an open store as `Queue` would, and return a rejection instead of raising it."""
     rejection = ""
     try:
         check_backend(store)

@@ -27,39 +27,39 @@ from pathlib import Path
 from lychgate_conformance.errors import AdapterError, UsageError
 from lychgate_conformance.linux.scratch import memory_directory
 
-_WARDEN = Path(__file__).with_name("supervisor.py")
+_SUPERVISOR = Path(__file__).with_name("supervisor.py")
 START_LIMIT_S = 60.0
 _STOP_LIMIT_S = 20.0
-_LOOK_S = 0.01
-_PATIENCE_S = 10.0
-"""A server that has started before gets this long, and ten times what its slowest start took."""
+_POLL_S = 0.01
+_RESTART_LIMIT_S = 10.0
+"""The time limit for a restart, to which ten times the slowest earlier start is added."""
 
 
 @dataclass(frozen=True, slots=True)
 class ServerCommand:
-    """This says how to start a server."""
+    """The commands and settings that start a server."""
 
     words: tuple[str, ...]
     setup: tuple[str, ...] = ()
-    """This command prepares an empty {dir} once, as `initdb` does."""
+    """The command that prepares an empty {dir} once, as `initdb` does."""
     user: str = ""
-    """This user runs both commands, because some servers refuse to run as root."""
+    """The user who runs both commands, because some servers refuse to run as root."""
     start_limit_s: float = START_LIMIT_S
     prepared: Path | None = None
-    """`setup` has left this directory. The function `prepared` sets the field."""
+    """The directory that `setup` has filled. The function `prepared` sets this field."""
 
     @property
     def options(self) -> tuple[str, ...]:
         """Return the options of `lychgate conform` that start this server."""
         values = shlex.join(self.words), shlex.join(self.setup), self.user
         pairs = zip(("--server", "--server-setup", "--server-user"), values, strict=True)
-        return tuple(word for pair in pairs if pair[1] for word in pair)
+        return tuple(argument for pair in pairs if pair[1] for argument in pair)
 
     def __post_init__(self) -> None:
         text = " ".join(self.words)
         if "{dir}" not in text or not ("{socket}" in text or "{port}" in text):
             raise UsageError("the command of --server needs {dir}, and {socket} or {port}")
-        if self.user and self.user not in {it.pw_name for it in pwd.getpwall()}:
+        if self.user and self.user not in {account.pw_name for account in pwd.getpwall()}:
             raise UsageError(f"--server-user: there is no user {self.user!r}")
         if self.user and os.geteuid() != 0:
             raise UsageError("only root can use --server-user")
@@ -68,7 +68,7 @@ class ServerCommand:
 def server_command(
     server: str | None, setup: str | None, user: str | None, start_limit_s: float = START_LIMIT_S
 ) -> ServerCommand | None:
-    """Return what the three options for a server say, or None without them. Raises UsageError."""
+    """Parse the three options for a server. Return None without them, or raise UsageError."""
     if server is None:
         if setup or user:
             raise UsageError("--server-setup and --server-user need --server")
@@ -81,7 +81,7 @@ def server_command(
 
 
 class ServerPlace:
-    """This is a private address and directory, where one server runs at a time."""
+    """A private address and directory, where one server runs at a time."""
 
     def __init__(self, command: ServerCommand) -> None:
         self.command = command
@@ -92,7 +92,7 @@ class ServerPlace:
         self._socket = str(self.base / "socket")
         self.environment = {"LYCHGATE_SOCKET": self._socket, "LYCHGATE_PORT": str(self._port)}
         self._ready_limit_s, self._slowest_s = command.start_limit_s, 0.0
-        self._warden: subprocess.Popen[str] | None = None
+        self._supervisor: subprocess.Popen[str] | None = None
 
     @property
     def prepared(self) -> Path:
@@ -100,13 +100,14 @@ class ServerPlace:
         assert self.command.prepared is not None, "the set-up comes first"
         return self.command.prepared
 
-    def filled(self, words: Sequence[str]) -> list[str]:
+    def filled(self, arguments: Sequence[str]) -> list[str]:
+        """Return a command with the values of {dir}, {socket} and {port} filled in."""
         values = {"{dir}": str(self.directory), "{socket}": self._socket, "{port}": str(self._port)}
         for name, value in values.items():
-            words = [it.replace(name, value) for it in words]
-        return list(words)
+            arguments = [argument.replace(name, value) for argument in arguments]
+        return list(arguments)
 
-    def hand_over(self) -> None:
+    def chown_files(self) -> None:
         """Give all files to the user of the server."""
         if self.command.user:
             account = pwd.getpwnam(self.command.user)
@@ -114,15 +115,15 @@ class ServerPlace:
                 os.lchown(path, account.pw_uid, account.pw_gid)
 
     def start(self, tracer: Sequence[str] = ()) -> None:
-        """Start the server on `directory`. `tracer` has arguments in front of its command."""
-        assert self._warden is None, "a server runs here already"
+        """Start the server on `directory`. `tracer` is a prefix for its command, such as strace."""
+        assert self._supervisor is None, "a server runs here already"
         Path(self._socket).unlink(missing_ok=True)
-        self.hand_over()
+        self.chown_files()
         limit_s = min(_STOP_LIMIT_S, self.command.start_limit_s)
-        warden = (sys.executable, "-S", "-E", str(_WARDEN), self.command.user, str(limit_s))
+        supervisor = (sys.executable, "-S", "-E", str(_SUPERVISOR), self.command.user, str(limit_s))
         with open(self.base / "log", "wb") as log:
-            self._warden = subprocess.Popen(
-                [*tracer, *warden, *self.filled(self.command.words)],
+            self._supervisor = subprocess.Popen(
+                [*tracer, *supervisor, *self.filled(self.command.words)],
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=log,
@@ -137,33 +138,35 @@ class ServerPlace:
         A server may listen long before its recovery is done, so `readiness_error` is asked again
         and again until it returns an empty text.
         """
-        assert self._warden is not None, "no server was started"
+        assert self._supervisor is not None, "no server was started"
         begun = time.monotonic()
         while problem := readiness_error() if self._listens() else "it does not listen":
-            if self._warden.poll() is not None:
-                return f"{self.stop()}{self._last_words()}"
+            if self._supervisor.poll() is not None:
+                return f"{self.stop()}{self._last_log_line()}"
             if time.monotonic() > begun + self._ready_limit_s:
                 late = f"it was not ready within {self._ready_limit_s:.0f} s"
-                return f"{late} ({problem}){self._last_words()}"
-            time.sleep(_LOOK_S)
+                return f"{late} ({problem}){self._last_log_line()}"
+            time.sleep(_POLL_S)
         self._slowest_s = max(self._slowest_s, time.monotonic() - begun)
-        self._ready_limit_s = min(self.command.start_limit_s, _PATIENCE_S + 10 * self._slowest_s)
+        self._ready_limit_s = min(
+            self.command.start_limit_s, _RESTART_LIMIT_S + 10 * self._slowest_s
+        )
         return ""
 
     def _listens(self) -> bool:
-        is_unix = any("{socket}" in it for it in self.command.words)
+        is_unix = any("{socket}" in argument for argument in self.command.words)
         with socket.socket(socket.AF_UNIX if is_unix else socket.AF_INET) as client:
             client.settimeout(1.0)
             return client.connect_ex(self._socket if is_unix else ("127.0.0.1", self._port)) == 0
 
-    def _last_words(self) -> str:
+    def _last_log_line(self) -> str:
         lines = (self.base / "log").read_text(errors="replace").strip().splitlines()
         return f"; its last line of output: {ascii(lines[-1][:300])}" if lines else ""
 
     def stop(self) -> str:
         """Stop the server and all that it has started. Return what went wrong, or ""."""
-        warden, self._warden = self._warden, None
-        return "" if warden is None else warden.communicate()[0].strip()
+        supervisor, self._supervisor = self._supervisor, None
+        return "" if supervisor is None else supervisor.communicate()[0].strip()
 
     def end(self) -> None:
         """Stop the server and remove its directory."""
@@ -173,13 +176,13 @@ class ServerPlace:
 
 @contextmanager
 def prepared(command: ServerCommand) -> Iterator[ServerCommand]:
-    """Run the set-up command once, and give the command with its `prepared` directory."""
+    """Run the set-up command once, and yield the command with its `prepared` directory."""
     if sys.platform != "linux":
         raise UsageError("--server needs Linux")
     place = ServerPlace(command)
     try:
         place.directory.mkdir(0o700)
-        place.hand_over()
+        place.chown_files()
         if command.setup:
             _set_up(place)
         yield replace(command, prepared=place.directory)
@@ -211,8 +214,8 @@ def _set_up(place: ServerPlace) -> None:
             raise AdapterError(f"the set-up of the server failed: {error}") from error
         if code:
             output.seek(0)
-            said = output.read().decode(errors="replace").strip()[-300:]
-            raise AdapterError(f"the set-up of the server ended with code {code}: {said!a}")
+            tail = output.read().decode(errors="replace").strip()[-300:]
+            raise AdapterError(f"the set-up of the server ended with code {code}: {tail!a}")
 
 
 @contextmanager

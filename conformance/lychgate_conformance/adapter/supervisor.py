@@ -1,6 +1,6 @@
 """`python supervisor.py USER SECONDS COMMAND...` runs a server, and leaves no process of it behind.
 
-The warden adopts every orphan of the server, so not even a daemon escapes. When its standard
+The supervisor adopts every orphan of the server, so not even a daemon escapes. When its standard
 input ends, which also happens if the suite is killed, it sends SIGTERM and waits for SECONDS. Then
 it kills whatever still runs, and prints one line that says what was wrong, if anything was.
 
@@ -16,12 +16,13 @@ import sys
 import time
 
 _PR_SET_CHILD_SUBREAPER = 36
-_LOOK_S = 0.005
-_CHILDREN_S = 1.0
-"""The children of a server get this long to notice that it has ended."""
+_POLL_S = 0.005
+_GRACE_S = 1.0
+"""The time that the children of a server get to notice that it has ended."""
 
 
 def _start(user: str, command: list[str]) -> int:
+    """Start the server as `user`, with its output on standard error, and return its process id."""
     pid = os.fork()
     if pid:
         return pid
@@ -43,6 +44,7 @@ def _start(user: str, command: list[str]) -> int:
 
 
 def _exit_code(pid: int) -> int | None:
+    """Reap a child and return its exit code, or return None if it still runs."""
     ended, status = os.waitpid(pid, os.WNOHANG)
     return os.waitstatus_to_exitcode(status) if ended else None
 
@@ -55,7 +57,7 @@ def _children() -> list[int]:
 
 def _stop(server: int, limit_s: float) -> str:
     """Wait until the suite is done with the server, and stop it. Return what went wrong."""
-    while not select.select([0], [], [], 4 * _LOOK_S)[0]:
+    while not select.select([0], [], [], 4 * _POLL_S)[0]:
         if (code := _exit_code(server)) is not None:
             return f"it ended by itself with exit code {code}"
     os.kill(server, signal.SIGTERM)
@@ -65,22 +67,22 @@ def _stop(server: int, limit_s: float) -> str:
             os.kill(server, signal.SIGKILL)
             os.waitpid(server, 0)
             return f"it did not end within {limit_s:g} s after SIGTERM"
-        time.sleep(_LOOK_S)
+        time.sleep(_POLL_S)
     return ""
 
 
 def main(user: str, limit_s: str, *command: str) -> None:
     ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
     problems = [_stop(_start(user, list(command)), float(limit_s))]
-    deadline = time.monotonic() + _CHILDREN_S
+    deadline = time.monotonic() + _GRACE_S
     while _children() and time.monotonic() < deadline:
-        time.sleep(_LOOK_S)
+        time.sleep(_POLL_S)
     if _children():
         problems.append("it left processes behind, which were killed; run it in the foreground")
-    while left := _children():
-        for pid in left:
+    while survivors := _children():
+        for pid in survivors:
             os.kill(pid, signal.SIGKILL)
-        time.sleep(_LOOK_S)
+        time.sleep(_POLL_S)
     print(", and ".join(filter(None, problems)))
 
 

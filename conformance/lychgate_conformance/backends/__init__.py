@@ -1,4 +1,4 @@
-"""These are the built-in backends of `lychgate conform`, and an example to copy.
+"""The built-in backends of `lychgate conform`, and an example to copy.
 
 sql_store.py        the backends `sqlite`, `postgres` and `mariadb`
 delivery_queue.py   the backend `delivery`

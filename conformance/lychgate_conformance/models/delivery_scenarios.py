@@ -1,4 +1,4 @@
-"""These are the scenarios of a delivery queue. `delivery` explains their words.
+"""The scenarios of a delivery queue. `delivery` explains their operations.
 
 Each puts one operation into one state of the queue, and the suite then interrupts that operation in
 every way. A queue is new, in use, left behind by another process, or so small that it must compact.
@@ -41,7 +41,7 @@ OTHERS = (parse_operations("2/put:y 2/close"), parse_operations("3/put:z"))
 
 
 def _drain(worker: int) -> str:
-    """Let all leases end, and claim every item. This shows a queue that cannot list its items."""
+    """Return operations that outwait all leases and claim every item, to read without `items`."""
     return f"{worker}/wait*{10 * _HOUR_MS} " + f"{worker}/claim " * 10
 
 
@@ -74,29 +74,29 @@ WORKLOADS: Mapping[str, Workload] = {
 }
 
 _RANDOM_SCENARIOS = 24
-_RANDOM_WORDS = 100
+_RANDOM_OPERATIONS = 100
 
 
-def plain_scenarios(
-    capabilities: Capabilities, chance: Random, samples: int
-) -> dict[str, Scenario]:
+def plain_scenarios(capabilities: Capabilities, rng: Random, samples: int) -> dict[str, Scenario]:
     """Return scenarios with many items, and random ones. Some have limits that few items reach."""
-    found = {"many-items": scenario("put:a " * 300 + "claim ack " * 150)}
+    scenarios = {"many-items": scenario("put:a " * 300 + "claim ack " * 150)}
     if capabilities.limits:
         # Every item that a full queue has accepted must still have room for its end.
         ends = "claim retry claim retry claim quarantine*50 " * 12
         roomy = "max_items=40 max_payload_bytes=60 segment_bytes=400 max_segments=2"
-        found["full"] = scenario(f"{roomy} {'put:a*40 ' * 20} {ends}")
+        scenarios["full"] = scenario(f"{roomy} {'put:a*40 ' * 20} {ends}")
     for number in range(_RANDOM_SCENARIOS * samples):
         options = {"max_items": 3, "max_payload_bytes": 50} if number % 3 == 2 else {}
-        found[f"random-{number + 1}"] = Scenario(tuple(_random_words(chance)), options=options)
-    return found
+        scenarios[f"random-{number + 1}"] = Scenario(
+            tuple(_random_operations(rng)), options=options
+        )
+    return scenarios
 
 
-def _random_words(chance: Random) -> Iterator[Operation]:
+def _random_operations(rng: Random) -> Iterator[Operation]:
     """Yield calls on a few items, while the clock moves in steps that meet the ends of leases."""
-    pick = chance.choice
-    for _ in range(_RANDOM_WORDS):
+    pick = rng.choice
+    for _ in range(_RANDOM_OPERATIONS):
         claim = pick([1, 1, 1, 2, 3])
         end = pick([f"ack:{claim}", f"retry:{claim}*{pick([0, _HOUR_MS])}", f"quarantine:{claim}"])
         choices = [

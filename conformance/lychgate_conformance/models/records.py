@@ -15,12 +15,12 @@ from functools import reduce
 from lychgate_conformance.linearizability import Effect, Violation
 
 Record = tuple[Hashable, Hashable]
-"""A record is an id and its content."""
+"""An id and its content."""
 
 
 @dataclass(frozen=True)
 class Records:
-    """This names one sort of record, and the methods that add and remove it."""
+    """The names of one sort of record, and of the methods that add and remove it."""
 
     noun: str
     adder: str
@@ -36,14 +36,14 @@ class Records:
         for key in reduce(operator.and_, counts) - shown_ids:
             return Violation(Effect.LOST, self.adder, f"{self.named(key)} is lost")
         for key in shown_ids - reduce(operator.or_, counts):
-            if any(count > 1 and it[0] == key for it, count in Counter(shown).items()):
+            if any(count > 1 and record[0] == key for record, count in Counter(shown).items()):
                 return Violation(Effect.DUPLICATED, self.adder, f"{self.named(key)} is there twice")
             text = f"{self.named(key)} is there, although it was removed or never added"
             return Violation(Effect.CAME_BACK, self.remover, text)
         known = [record for records in lists for record in records]
         for key, content in shown:
             if (key, content) not in known:
-                expected = next(it[1] for it in reversed(known) if it[0] == key)
+                expected = next(record[1] for record in reversed(known) if record[0] == key)
                 text = f"{self.named(key)} holds {short(content)}, and not {short(expected)}"
                 return Violation(Effect.CHANGED, self.adder, text)
         return None

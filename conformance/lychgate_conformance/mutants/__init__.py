@@ -1,4 +1,4 @@
-"""A mutant is correct code with one deliberate bug, which one of our checks must notice.
+"""Mutants: correct code with one deliberate bug, which one of our checks must notice.
 
 The conformance suite, the Hypothesis machines and the chapters share one catalogue, so a bug has
 the same name everywhere. `lychgate conform --mutant first-wins` runs the suite on a mutant. Those

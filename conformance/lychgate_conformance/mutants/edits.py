@@ -19,12 +19,12 @@ from typing import Any, NamedTuple
 
 
 class Edit(NamedTuple):
-    """An edit replaces one piece of text in one file."""
+    """The replacement of one piece of text in one file."""
 
     place: str
-    """This is the name of a module, or the path of a source file in another language."""
+    """The name of a module, or the path of a source file in another language."""
     definition: str
-    """The old text lies in this function or class, such as `LockFile.take`. It may be empty."""
+    """The function or class that has the old text, such as `LockFile.take`, or "" for the file."""
     old: str
     new: str
 
@@ -34,14 +34,14 @@ def edited(source: str, edits: Iterable[Edit]) -> str:
     changes = []
     for edit in edits:
         pattern = re.compile(r"\s+".join(map(re.escape, edit.old.split())))
-        found = list(pattern.finditer(source, *_span(source, edit.definition)))
-        if len(found) != 1:
+        matches = list(pattern.finditer(source, *_span(source, edit.definition)))
+        if len(matches) != 1:
             where = edit.definition or edit.place
-            raise LookupError(f"{edit.old!r} occurs {len(found)} times in {where}, and not once")
-        line = source[source.rfind("\n", 0, found[0].start()) + 1 :]
+            raise LookupError(f"{edit.old!r} occurs {len(matches)} times in {where}, and not once")
+        line = source[source.rfind("\n", 0, matches[0].start()) + 1 :]
         margin = line[: len(line) - len(line.lstrip(" "))]
-        changes.append((*found[0].span(), edit.new.replace("\n", f"\n{margin}")))
-    if any(one[1] > other[0] for one, other in pairwise(sorted(changes))):
+        changes.append((*matches[0].span(), edit.new.replace("\n", f"\n{margin}")))
+    if any(earlier[1] > later[0] for earlier, later in pairwise(sorted(changes))):
         raise LookupError("two edits overlap")
     for begin, end, new in sorted(changes, reverse=True):
         source = source[:begin] + new + source[end:]
@@ -54,7 +54,7 @@ def _span(source: str, definition: str) -> tuple[int, int]:
         return 0, len(source)
     node: Any = ast.parse(source)
     for name in definition.split("."):
-        node = next((it for it in node.body if getattr(it, "name", "") == name), None)
+        node = next((child for child in node.body if getattr(child, "name", "") == name), None)
         if node is None:
             raise LookupError(f"there is no {definition}")
     lines = source.split("\n")
@@ -74,15 +74,18 @@ def replaced(module: ModuleType, source: str) -> Iterator[None]:
     codes = dict(_codes(compile(source, filename, "exec", dont_inherit=True)))
 
     def update(owner: object, old: list[ast.stmt], new: list[ast.stmt]) -> None:
-        unchanged, namesakes = set(map(ast.dump, old)), {_header(it): it for it in old}
-        for statement in (it for it in new if ast.dump(it) not in unchanged):
-            match statement, namesakes.get(_header(statement)):
+        """Apply to a module or class each statement of `new` that is not in `old`."""
+        unchanged = set(map(ast.dump, old))
+        old_by_header = {_header(node): node for node in old}
+        for statement in (node for node in new if ast.dump(node) not in unchanged):
+            match statement, old_by_header.get(_header(statement)):
                 case ast.ClassDef(name=name, body=body), ast.ClassDef(body=old_body):
                     update(vars(owner)[name], old_body, body)
-                case ((ast.FunctionDef() | ast.AsyncFunctionDef()) as it, ast.stmt()):
-                    function = _unwrapped(vars(owner)[it.name])
+                case ((ast.FunctionDef() | ast.AsyncFunctionDef()) as definition, ast.stmt()):
+                    function = _unwrapped(vars(owner)[definition.name])
                     undo.callback(setattr, function, "__code__", function.__code__)
-                    function.__code__ = codes[it.name, (*it.decorator_list, it)[0].lineno]
+                    first_line = (*definition.decorator_list, definition)[0].lineno
+                    function.__code__ = codes[definition.name, first_line]
                 case _:
                     for name, value in _bindings(statement, module).items():
                         undo.enter_context(_attribute(owner, name, value))
@@ -94,7 +97,7 @@ def replaced(module: ModuleType, source: str) -> Iterator[None]:
 
 def _header(statement: ast.stmt) -> str:
     """Describe a statement without its body, so that two versions of a definition are equal."""
-    fields = {name: it for name, it in ast.iter_fields(statement) if name != "body"}
+    fields = {name: value for name, value in ast.iter_fields(statement) if name != "body"}
     return ast.dump(type(statement)(**fields))
 
 
@@ -116,11 +119,12 @@ def _bindings(statement: ast.stmt, module: ModuleType) -> dict[str, object]:
     flags = __future__.annotations.compiler_flag
     names: dict[str, object] = {}
     exec(compile(ast.Module([statement], []), "<mutant>", "exec", flags), vars(module), names)
-    return {name: it for name, it in names.items() if name != "__annotations__"}
+    return {name: value for name, value in names.items() if name != "__annotations__"}
 
 
 @contextmanager
 def _attribute(owner: object, name: str, value: object) -> Iterator[None]:
+    """Set an attribute during the block, and then restore or delete it."""
     before = dict(vars(owner))
     setattr(owner, name, value)
     try:

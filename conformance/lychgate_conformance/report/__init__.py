@@ -1,4 +1,4 @@
-"""This package holds the result of a run, and writes it for people and for programs.
+"""The result of a run, and its formats for people and for programs.
 
 result   is the report, with a verdict for each guarantee and the exit code
 text     writes it for a terminal

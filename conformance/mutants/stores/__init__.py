@@ -1,1 +1,1 @@
-"""These control stores have no bug, and the mutants are patches of them."""
+"""The stores that the suite is tried on: correct ones, and copies of the original designs."""

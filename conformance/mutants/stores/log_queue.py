@@ -1,4 +1,4 @@
-"""`LogQueue` is a small correct delivery queue on one log.
+"""A small correct delivery queue on one log.
 
     log     a line for each event: CRC, blank, JSON; first of all the highest number that was given
     lock    flock, held from opening to closing
@@ -28,7 +28,7 @@ LOG_BYTES_MAX = 1_000
 
 
 class LogQueue(DurableCalls):
-    """This queue has one log and a lock file."""
+    """A delivery queue with one log and a lock file."""
 
     capabilities: ClassVar[Mapping[str, object]] = {
         "profile": "delivery",
@@ -105,7 +105,7 @@ class LogQueue(DurableCalls):
         self.poisoned = False
 
     def snapshot(self) -> list[Event]:
-        return [["high", self.high], *(["item", seq, it] for seq, it in self.known.items())]
+        return [["high", self.high], *(["item", seq, item] for seq, item in self.known.items())]
 
     def replace(self, events: Iterable[Event]) -> None:
         """Replace the log with these events, atomically and durably."""
@@ -149,27 +149,27 @@ class LogQueue(DurableCalls):
     def claim(self, lease_ms: int) -> Fields:
         self.sound()
         now = self.now()
-        for seq, it in sorted(self.known.items()):  # noqa: B007  # The code below uses `seq`.
-            if it["state"] != "quarantined" and it["until_ms"] <= now:
+        for seq, item in sorted(self.known.items()):  # noqa: B007  # The code below uses `seq`.
+            if item["state"] != "quarantined" and item["until_ms"] <= now:
                 break
         else:
             return {"result": "EMPTY"}
-        until, receipt = now + lease_ms, it["attempts"] + 1
+        until, receipt = now + lease_ms, item["attempts"] + 1
         self.append(["set", seq, {"state": "claimed", "attempts": receipt, "until_ms": until}])
-        payload = base64.b64decode(it["payload"])
+        payload = base64.b64decode(item["payload"])
         found = {"seq": seq, "payload": payload, "receipt": receipt, "lease_until_ms": until}
         return {"result": "OK", **found}
 
     def end(self, seq: int, receipt: int | None, event: Event) -> Fields:
         self.sound()
-        it = self.known.get(seq)
-        if it is None:
+        item = self.known.get(seq)
+        if item is None:
             return {"result": "ALREADY_DONE" if 0 < seq <= self.high else "NOT_FOUND"}
-        if it["state"] == "quarantined":
+        if item["state"] == "quarantined":
             return {"result": "ALREADY_DONE"}
-        if receipt is not None and receipt != it["attempts"]:
+        if receipt is not None and receipt != item["attempts"]:
             return {"result": "CLAIM_LOST"}
-        if it["state"] != "claimed":
+        if item["state"] != "claimed":
             return {"result": "NOT_CLAIMED"}
         self.append(event)
         return {"result": "OK"}
@@ -187,15 +187,15 @@ class LogQueue(DurableCalls):
 
     def items(self) -> list[Fields]:
         self.sound()
-        return [self.shown(seq, it) for seq, it in sorted(self.known.items())]
+        return [self.shown(seq, item) for seq, item in sorted(self.known.items())]
 
-    def shown(self, seq: int, it: Fields) -> Fields:
+    def shown(self, seq: int, item: Fields) -> Fields:
         """Return an item as the protocol describes it."""
-        state = it["state"]
+        state = item["state"]
         if state != "quarantined":
             held = {"claimed": "leased", "waiting": "delayed"}[state]
-            state = held if it["until_ms"] > self.now() else "available"
-        return {**it, "seq": seq, "state": state, "payload": base64.b64decode(it["payload"])}
+            state = held if item["until_ms"] > self.now() else "available"
+        return {**item, "seq": seq, "state": state, "payload": base64.b64decode(item["payload"])}
 
     def close(self) -> None:
         os.close(self.lock)

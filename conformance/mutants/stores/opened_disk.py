@@ -1,4 +1,4 @@
-"""This disk backend has hooks, through which a mutant changes its files around the opening."""
+"""A disk backend with hooks, through which a mutant changes its files around the opening."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ def is_wal(name: str, prefix: str) -> bool:
 
 
 class OpenedDisk(Disk):
-    """This disk backend adopts the orphans when it opens, with a hook before and after that."""
+    """A disk backend that adopts the orphans when it opens, with a hook before and after that."""
 
     def __init__(
         self, path: str = "storage", prefix: str = "deferred-", fsync_frequency: float = 0.5
@@ -41,7 +41,11 @@ class OpenedDisk(Disk):
     def files(self) -> list[str]:
         """Return the WAL files of all processes."""
         names = os.listdir(self.directory) if os.path.isdir(self.directory) else []
-        return [os.path.join(self.directory, it) for it in sorted(names) if is_wal(it, self.prefix)]
+        return [
+            os.path.join(self.directory, name)
+            for name in sorted(names)
+            if is_wal(name, self.prefix)
+        ]
 
     def free(self) -> dict[str, bytes]:
         """Return the content of each regular WAL file that no process owns."""

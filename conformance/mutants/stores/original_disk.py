@@ -1,4 +1,4 @@
-"""This is Rage's disk backend as it was published, with its bugs, as a test subject for the suite.
+"""Rage's disk backend as it was published, with its bugs, as a test subject for the suite.
 
 The dead-letter store takes the steps of the design discussion in github.com/rage-rb/rage. The WAL
 behaves as the implementation did in December 2026. The suite must report each bug once, and must
@@ -44,7 +44,7 @@ def _fsync_directory(path: str) -> None:
 
 
 class OriginalWal:
-    """Each process locks one log, and takes over the logs that nobody has locked."""
+    """The write-ahead log of one process, which locks it and takes over all unlocked logs."""
 
     def __init__(self, start: str, fsync_frequency: float) -> None:
         self._start, self._frequency = start, fsync_frequency
@@ -129,7 +129,7 @@ class OriginalWal:
 
 
 class OriginalDisk:
-    """This has the seven methods, and implements the dead-letter store."""
+    """The backend with the seven methods, including its dead-letter store."""
 
     capabilities: ClassVar[Mapping[str, object]] = {
         "survives_host_crash": True,
@@ -222,7 +222,10 @@ class OriginalDisk:
             return [record for _, record in self._records()][offset:][:limit]
 
     def find_dead_task(self, task_id: str) -> dict[str, Any] | None:
-        return next((it for it in self.list_dead_tasks()[::-1] if it["task_id"] == task_id), None)
+        return next(
+            (record for record in self.list_dead_tasks()[::-1] if record["task_id"] == task_id),
+            None,
+        )
 
     def remove_dead_tasks(self, task_ids: Iterable[str]) -> int:
         wanted, found = set(task_ids), set()

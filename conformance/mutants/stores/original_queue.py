@@ -1,4 +1,4 @@
-"""This is IoTSharp's DurableDeliveryQueue as its README describes it, as a subject for the suite.
+"""IoTSharp's DurableDeliveryQueue as its README describes it, as a test subject for the suite.
 
 It counts retries, rejects a long reason, gives no receipts and cannot list its items. None of that
 is a bug. Comments that begin with "Bug" mark the two that its implementation had in December 2026,
@@ -56,7 +56,7 @@ def _write(path: Path, mode: str, data: bytes) -> None:
 
 
 class OriginalQueue:
-    """This queue has a segmented log of events, which it compacts when the log is full."""
+    """A delivery queue with a segmented log of events, which it compacts when the log is full."""
 
     capabilities: ClassVar[Mapping[str, object]] = {
         "profile": "delivery",
@@ -159,7 +159,9 @@ class OriginalQueue:
         return segments
 
     def _snapshot(self, items: Mapping[int, OriginalItem]) -> list[bytes]:
-        pairs = ((_record(_ENQUEUE, seq, it.payload), _event(seq, it)) for seq, it in items.items())
+        pairs = (
+            (_record(_ENQUEUE, seq, item.payload), _event(seq, item)) for seq, item in items.items()
+        )
         return [record for pair in pairs for record in pair]
 
     def _compact(self) -> None:
@@ -176,8 +178,10 @@ class OriginalQueue:
         self._delete_other_generations()
 
     def _delete_other_generations(self) -> None:
-        ours = {self._segment(self._generation, it).name for it in range(len(self._sizes))}
-        others = [it for it in os.listdir(self._directory) if "segment" in it and it not in ours]
+        ours = {self._segment(self._generation, index).name for index in range(len(self._sizes))}
+        others = [
+            name for name in os.listdir(self._directory) if "segment" in name and name not in ours
+        ]
         for name in others:
             os.unlink(self._directory / name)
         if others:
@@ -217,7 +221,7 @@ class OriginalQueue:
             return {"result": "TOO_LARGE"}
         seq, longest = self._high + 1, bytes(self._reason_max)
         items = {**self._items, seq: OriginalItem(payload)}
-        worst = self._snapshot({key: replace(it, reason=longest) for key, it in items.items()})
+        worst = self._snapshot({key: replace(item, reason=longest) for key, item in items.items()})
         segments = self._packed([*worst, worst[-1]])  # One more event must always fit.
         if len(items) > self._items_max or len(segments) > self._segments_max:
             return {"result": "FULL"}

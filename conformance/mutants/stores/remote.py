@@ -1,4 +1,4 @@
-"""This is a small correct store behind a connection, with its server and its client.
+"""A small correct store behind a connection, with its server and its client.
 
 The mutants in `../remote.txt` are this client with one bug each.
 
@@ -48,7 +48,7 @@ class _Server(socketserver.ThreadingUnixStreamServer):
 
 
 class _Session(socketserver.StreamRequestHandler):
-    """Serves one connection, with one transaction after the other."""
+    """The server's side of one connection, which runs one transaction after the other."""
 
     server: _Server
 
@@ -75,7 +75,7 @@ class RemoteError(OSError):
 
 
 class RemoteStore:
-    """This backend keeps its store on the server."""
+    """A backend that keeps its store on the server."""
 
     capabilities: ClassVar[Mapping[str, object]] = {
         "fsync_policy": "always",
@@ -106,16 +106,16 @@ class RemoteStore:
 
     # --- the connection -----------------------------------------------------------------------
 
-    def ask(self, word: str, value: object) -> Any:
+    def ask(self, command: str, value: object) -> Any:
         """Send a request and return its reply. Raise OSError if none comes."""
-        self.say(word, value)
+        self.say(command, value)
         return self.answer()
 
-    def say(self, word: str, value: object) -> None:
+    def say(self, command: str, value: object) -> None:
         if self.connection is None:
             self.connection = socket.socket(socket.AF_UNIX)
             self.connection.connect(os.environ[_PLACE])
-        self.connection.sendall(json.dumps([word, value]).encode() + b"\n")
+        self.connection.sendall(json.dumps([command, value]).encode() + b"\n")
 
     def answer(self) -> Any:
         assert self.connection is not None
@@ -192,15 +192,16 @@ class RemoteStore:
 
     def find_dead_task(self, task_id: str) -> Any:
         return next(
-            (it for it in reversed(self.list_dead_tasks()) if it["task_id"] == task_id), None
+            (record for record in reversed(self.list_dead_tasks()) if record["task_id"] == task_id),
+            None,
         )
 
     def remove_dead_tasks(self, task_ids: Iterable[str]) -> int:
         gone = set(task_ids)
 
         def change(state: State) -> int:
-            found = {it["task_id"] for it in state["dead"]} & gone
-            state["dead"] = [it for it in state["dead"] if it["task_id"] not in gone]
+            found = {record["task_id"] for record in state["dead"]} & gone
+            state["dead"] = [record for record in state["dead"] if record["task_id"] not in gone]
             return len(found)
 
         return self.transact(change)

@@ -1,4 +1,4 @@
-"""These stores are correct, but each differs from ours in a way that a suite may take for a bug.
+"""Correct stores, each of which differs from ours in a way that a suite may take for a bug.
 
 All of them are `Durable` with one habit changed, and must pass every scenario.
 """
@@ -15,7 +15,7 @@ from lychgate_conformance.mutants.stores.durable import Durable, Row, opened
 
 
 class OwnIds(Durable):
-    """This store chooses the id of every task, as most queues do."""
+    """A store that chooses the id of every task, as most queues do."""
 
     capabilities = {**Durable.capabilities, "caller_ids": False}
 
@@ -26,7 +26,7 @@ class OwnIds(Durable):
 
 
 class Header(Durable):
-    """Each file begins with a header of 16 bytes, which says where its last record ends.
+    """A store whose files begin with a header of 16 bytes, which says where the last record ends.
 
     An append makes its record durable, and then commits it by overwriting the header in place.
     The header has no checksum, because neither a kill nor a disk tears a write inside one sector.
@@ -69,7 +69,7 @@ class Header(Durable):
 
 
 class WriterThread(Durable):
-    """A thread of this store makes all its writes, while the caller waits for the result."""
+    """A store in which one thread makes all writes, while the caller waits for the result."""
 
     def __init__(self, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options)
@@ -86,7 +86,7 @@ class WriterThread(Durable):
 
 
 class OneByOne(Durable):
-    """This store removes dead tasks one record at a time, so a crash may leave half a removal."""
+    """A store that removes dead tasks one at a time, so that a crash may leave half a removal."""
 
     def remove_dead_tasks(self, task_ids: Iterable[str]) -> int:
         ids = frozenset(task_ids)

@@ -1,1 +1,1 @@
-"""Mutants are made from these small stores, which have no bug."""
+"""Small correct stores, from which mutants are made."""

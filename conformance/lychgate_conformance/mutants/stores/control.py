@@ -1,4 +1,4 @@
-"""`Control` is a small correct backend that is as unlike the disk backend as possible.
+"""A small correct backend that is as unlike the disk backend as possible.
 
 It has one SQLite file, and uses one connection and one transaction for each call. If the suite
 reports anything about it, the suite demands more than the capabilities promise. It does not promise
@@ -28,7 +28,7 @@ CREATE INDEX IF NOT EXISTS dead_id ON dead (id);
 
 
 class Control:
-    """This backend keeps its tasks in one SQLite file."""
+    """A backend that keeps its tasks in one SQLite file."""
 
     capabilities: ClassVar[Mapping[str, object]] = {
         "pending_scope": "all",
@@ -53,7 +53,7 @@ class Control:
 
     @contextmanager
     def transaction(self) -> Iterator[sqlite3.Connection]:
-        """Give a connection in a write transaction, and commit when the block ends."""
+        """Yield a connection in a write transaction, and commit when the block ends."""
         db = sqlite3.connect(self.file, timeout=30.0, isolation_level=None)
         try:
             db.execute("PRAGMA synchronous = OFF")

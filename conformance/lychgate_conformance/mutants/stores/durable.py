@@ -1,4 +1,4 @@
-"""`Durable` is a small correct store on two plain files that survives a power cut.
+"""A small correct store on two plain files that survives a power cut.
 
     {prefix}tasks   {prefix}dead   one line for each record: CRC, blank, JSON
     {prefix}lock    flock, held by every call
@@ -36,7 +36,7 @@ def opened(path: str, flags: int) -> Iterator[int]:
 
 
 class DurableCalls:
-    """Provides complete writes, fsyncs and lines with a checksum, for one directory."""
+    """Complete writes, fsyncs and lines with a checksum, for one directory."""
 
     directory: str
 
@@ -71,7 +71,7 @@ class DurableCalls:
 
 
 class Durable(DurableCalls):
-    """This store has two data files and a lock file."""
+    """A task store with two data files and a lock file."""
 
     capabilities: ClassVar[Mapping[str, object]] = {
         "pending_scope": "all",
@@ -155,7 +155,9 @@ class Durable(DurableCalls):
     def rows(self, file: str) -> list[Row]:
         """Return the valid records of a file."""
         with open(file, "rb") as found:
-            lines = [it for it in found.read().splitlines(keepends=True) if it.endswith(b"\n")]
+            lines = [
+                line for line in found.read().splitlines(keepends=True) if line.endswith(b"\n")
+            ]
         return [row for row in map(self.row, lines) if row is not None]
 
     @contextmanager
@@ -183,8 +185,8 @@ class Durable(DurableCalls):
         row = {"id": new, "task": task, "publish_at": publish_at}
         with self.changing(self.tasks):
             rows = self.rows(self.tasks)
-            if any(it["id"] == new for it in rows):
-                self.replace(self.tasks, [*(it for it in rows if it["id"] != new), row])
+            if any(stored["id"] == new for stored in rows):
+                self.replace(self.tasks, [*(stored for stored in rows if stored["id"] != new), row])
             else:
                 self.append(self.tasks, row)
         return new
@@ -212,7 +214,7 @@ class Durable(DurableCalls):
         return rows[offset:last]
 
     def find_dead_task(self, task_id: str) -> Row | None:
-        found = [it for it in self.list_dead_tasks() if it["task_id"] == task_id]
+        found = [row for row in self.list_dead_tasks() if row["task_id"] == task_id]
         return found[-1] if found else None
 
     def remove_dead_tasks(self, task_ids: Iterable[str]) -> int:
@@ -237,7 +239,7 @@ class Durable(DurableCalls):
 
 
 class Mapped(Durable):
-    """Writes through a shared mapping, which strace cannot see, so it is not tested."""
+    """A store that writes through `mmap`, which strace cannot see, so it is not tested."""
 
     def write(self, fd: int, data: bytes) -> None:
         size = os.fstat(fd).st_size
