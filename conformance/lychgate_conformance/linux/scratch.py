@@ -1,4 +1,4 @@
-"""Create the directories in which stores and crash states live for a moment."""
+"""Temporary directories for stores and crash states."""
 
 from __future__ import annotations
 

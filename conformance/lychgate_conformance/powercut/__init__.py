@@ -1,7 +1,7 @@
-"""This package computes every state in which a crash may leave the files.
+"""The enumeration of crash states: every state in which a power cut may leave the files.
 
-    micro_ops      record what a run did to a disk, in the smallest parts that a crash can lose
-    models         say what each file system keeps in order, and what a sync forces to the disk
+    micro_ops   records what a run did to a disk, in the smallest parts that a crash can lose
+    models      says what each file system keeps in order, and what a sync forces to the disk
     replay         builds the files that one power cut leaves
     timeline       says when each change is durable on a file system, and which changes it needs
     listing        lists the crash states of a whole run, the most revealing ones first
@@ -9,6 +9,11 @@
     moment         lists all crash states of one moment of a small run
     state          is one crash state: it can be compared, mounted and written out
     paths          finds the inodes of a disk by their paths
+
+A *moment*, usually called `at`, is a length of the log of micro-ops. A change is identified by its
+`number`, which is its index in `Replayer.changes`. It is *pending* until it is *settled*, which
+means durable, or lost by a failed sync. A *cut* is one power cut: a moment and the changes that are
+lost. A *report* is an acknowledgement that the program has given.
 
 The rules are those of docs/crash-handbook.md. Nothing here knows the engine, so recordings of any
 program can be used.

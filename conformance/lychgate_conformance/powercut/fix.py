@@ -1,4 +1,4 @@
-"""Finds the cause of a bad crash state, the syncs that prevent it, and where it can happen.
+"""The diagnosis of a bad crash state: its cause, the missing syncs, and where it can happen.
 
 The caller decides what is bad. A sync is blamed only on the evidence of one crash state: that
 state is bad, it is good once it has the changes that the sync would force, and the sync rules it
@@ -27,7 +27,7 @@ _ROUNDS_MAX = 4
 
 @dataclass(frozen=True, slots=True)
 class Blame:
-    """Holds a bad state that loses as little as possible, at a moment just after a good one.
+    """A shrunk bad state: it loses as little as possible, at a moment just after a good one.
 
     `sync` rules it out. It is None if no sync helps, because the state loses nothing or only a
     part of the call that is under way.
@@ -39,12 +39,12 @@ class Blame:
 
 @dataclass(frozen=True, slots=True)
 class Fix:
-    """Holds the syncs that a run lacks. `left` is a bad state that remains with all of them."""
+    """The syncs that a run lacks. `left` is a bad state that remains with all of them."""
 
     syncs: tuple[MissingSync, ...]
     left: Cut | None
     is_cut_short: bool = False
-    """This says whether more syncs would help, and the search has only reached its limit."""
+    """Whether more syncs would help, and the search has only reached its limit."""
 
     @property
     def helps(self) -> bool:
@@ -52,11 +52,17 @@ class Fix:
 
 
 def blame(timeline: Timeline, cut: Cut, is_bad: IsBad) -> Blame:
-    """Shrink a bad crash state, and name the sync that rules it out."""
+    """Shrink a bad crash state, and name the sync that rules it out.
+
+    Shrinking restores as many lost changes as it can, and bisects for the earliest bad moment. The
+    sync belongs just before the call that ends at that moment.
+    """
     moments = timeline.replay.moments
     cut = _least_lost(timeline, cut, is_bad)
-    first = min((at for ats in _losses(timeline, cut).values() for at in ats), default=0)
-    good, bad = bisect_right(moments, first) - 1, bisect_left(moments, cut.at)
+    first_loss = min(
+        (at for positions in _losses(timeline, cut).values() for at in positions), default=0
+    )
+    good, bad = bisect_right(moments, first_loss) - 1, bisect_left(moments, cut.at)
     if not _losses(timeline, cut):
         good = -1
     while bad - good > 1:
@@ -67,27 +73,31 @@ def blame(timeline: Timeline, cut: Cut, is_bad: IsBad) -> Blame:
             good = middle
     cut = _least_lost(timeline, within(timeline, cut, moments[bad]), is_bad)
     before = moments[max(0, bad - 1)]
-    earlier = [(min(ats), it) for it, ats in _losses(timeline, cut).items() if min(ats) < before]
-    if not earlier:
+    earlier_losses = [
+        (min(positions), sync)
+        for sync, positions in _losses(timeline, cut).items()
+        if min(positions) < before
+    ]
+    if not earlier_losses:
         return Blame(cut, None)
-    _, target = max(earlier, key=lambda it: it[0])
+    _, target = max(earlier_losses, key=lambda loss: loss[0])
     return Blame(cut, MissingSync(before, target.scope, target.inode))
 
 
 def _lost_by_sync(timeline: Timeline, cut: Cut) -> dict[MissingSync, set[int]]:
     """Group the changes that a crash loses, wholly or in part, by the sync that covers them."""
-    found: defaultdict[MissingSync, set[int]] = defaultdict(set)
+    groups: defaultdict[MissingSync, set[int]] = defaultdict(set)
     for number in sorted({*cut.lost, *_torn(timeline, cut)}):
         if timeline.discarded.get(number, cut.at + 1) > cut.at:
-            found[sync_for(timeline.replay.changes[number], 0)].add(number)
-    return found
+            groups[sync_for(timeline.replay.changes[number], 0)].add(number)
+    return groups
 
 
 def _losses(timeline: Timeline, cut: Cut) -> dict[MissingSync, list[int]]:
-    """Return the same groups, with the positions of their changes in the log."""
+    """Map each sync that would prevent a loss to the log positions of the changes that it saves."""
     changes = timeline.replay.changes
     groups = _lost_by_sync(timeline, cut)
-    return {sync: [changes[it].index for it in numbers] for sync, numbers in groups.items()}
+    return {sync: [changes[number].index for number in numbers] for sync, numbers in groups.items()}
 
 
 def _torn(timeline: Timeline, cut: Cut) -> list[int]:
@@ -95,18 +105,24 @@ def _torn(timeline: Timeline, cut: Cut) -> list[int]:
     if cut.tear is None:
         return []
     replay = timeline.replay
-    own = replay.of_file[replay.disk.writes[cut.tear.call].inode]
-    return [own[bisect_left(own, cut.tear.call, key=lambda it: replay.changes[it].call)]]
+    file_changes = replay.of_file[replay.disk.writes[cut.tear.call].inode]
+    return [
+        file_changes[
+            bisect_left(file_changes, cut.tear.call, key=lambda number: replay.changes[number].call)
+        ]
+    ]
 
 
 def within(timeline: Timeline, cut: Cut, at: int) -> Cut:
     """Return what remains of a crash on another timeline, or at an earlier moment."""
-    found = timeline.losing(at, (it for it in cut.lost if it in timeline.settled_at))
+    remaining = timeline.losing(
+        at, (number for number in cut.lost if number in timeline.settled_at)
+    )
     for number in _torn(timeline, cut):
         end = timeline.replay.end_of(number)
         if at == end or end < at < timeline.settled_at[number]:
-            return found._replace(tear=cut.tear)
-    return found
+            return remaining._replace(tear=cut.tear)
+    return remaining
 
 
 def _least_lost(timeline: Timeline, cut: Cut, is_bad: IsBad) -> Cut:
@@ -137,14 +153,14 @@ def suggest(
     """
     syncs: list[MissingSync] = []
     fixed = timeline
-    for cut in sorted(bad, key=lambda it: (it.at, len(it.lost))):
+    for cut in sorted(bad, key=lambda cut: (cut.at, len(cut.lost))):
         while is_bad(cut := within(fixed, cut, cut.at)):
-            found = blame(fixed, cut, is_bad)
-            if found.sync is None or len(syncs) == syncs_max:
-                return Fix(tuple(syncs), found.cut, found.sync is not None)
-            syncs.append(found.sync)
-            fixed = fixed.with_syncs([found.sync])
-    return Fix(tuple(sorted(syncs, key=lambda it: it.at)), None)
+            cause = blame(fixed, cut, is_bad)
+            if cause.sync is None or len(syncs) == syncs_max:
+                return Fix(tuple(syncs), cause.cut, cause.sync is not None)
+            syncs.append(cause.sync)
+            fixed = fixed.with_syncs([cause.sync])
+    return Fix(tuple(sorted(syncs, key=lambda sync: sync.at)), None)
 
 
 def prove(
@@ -159,16 +175,16 @@ def prove(
     `search` returns the bad states of a timeline, and the number of states that it has judged.
     That number is returned with the fix. It is 0 if the fix is not proven.
     """
-    known = list(bad)
+    known_bad = list(bad)
     for _ in range(_ROUNDS_MAX):
-        fix = suggest(timeline, known, is_bad, syncs_max)
+        fix = suggest(timeline, known_bad, is_bad, syncs_max)
         if fix.left is not None:
             return fix, 0
-        more, states = search(timeline.with_syncs(fix.syncs))
-        if not more:
-            return fix, states
-        known += more
-    return Fix(fix.syncs, known[-1], is_cut_short=True), 0
+        still_bad, state_count = search(timeline.with_syncs(fix.syncs))
+        if not still_bad:
+            return fix, state_count
+        known_bad += still_bad
+    return Fix(fix.syncs, known_bad[-1], is_cut_short=True), 0
 
 
 def file_systems(

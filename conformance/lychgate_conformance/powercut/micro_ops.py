@@ -1,4 +1,4 @@
-"""Records what a run did to a disk as micro-ops, the smallest pieces that a crash can keep or lose.
+"""Micro-ops: the smallest changes of a disk that a crash can keep or lose.
 
 A `Recorder` is told about the calls that succeeded, in terms of inodes, names and bytes. It keeps
 the volatile state, which every process sees, and a log of micro-ops in the order of their issue. It
@@ -26,7 +26,7 @@ BLOCK_BYTES = 4096
 
 
 class OpKind(enum.Enum):
-    """Names the kinds of inode."""
+    """The kind of an inode."""
 
     FILE = "file"
     DIR = "dir"
@@ -34,7 +34,7 @@ class OpKind(enum.Enum):
 
 
 class Growth(enum.Enum):
-    """Says how a file got its new size."""
+    """The way in which a file got its new size."""
 
     IN = "in"  # A write grew the file inside its last block.
     NEW = "new"  # A write grew the file into new blocks.
@@ -43,7 +43,7 @@ class Growth(enum.Enum):
 
 
 class Scope(enum.Enum):
-    """Says what a sync was called on."""
+    """What a sync was called on."""
 
     FILE = "fsync"
     DATA = "fdatasync"
@@ -53,13 +53,15 @@ class Scope(enum.Enum):
 
 @dataclass(slots=True)
 class _Logged:
+    """A micro-op's index in the log, and the number of the system call that it is part of."""
+
     index: int
     call: int
 
 
 @dataclass(slots=True)
 class UnitWrite(_Logged):
-    """Gives a unit of a file the content `data`. `zeroing` means that a truncation did so."""
+    """New content for one unit (a page) of a file. `zeroing` means that a truncation wrote it."""
 
     inode: int
     unit: int
@@ -71,7 +73,7 @@ class UnitWrite(_Logged):
 
 @dataclass(slots=True)
 class SizeSet(_Logged):
-    """Changes the size of a file from `before` to `size`."""
+    """A change of a file's size from `before` to `size`."""
 
     inode: int
     before: int
@@ -88,17 +90,17 @@ class _OnEntry(_Logged):
 
 @dataclass(slots=True)
 class EntryAdd(_OnEntry):
-    """Adds a name for an inode to a directory."""
+    """The addition of a name for an inode to a directory."""
 
 
 @dataclass(slots=True)
 class EntryDrop(_OnEntry):
-    """Removes a name of an inode from a directory."""
+    """The removal of a name of an inode from a directory."""
 
 
 @dataclass(slots=True)
 class Rename(_Logged):
-    """Moves `inode` to a new name, which `replaced` loses unless it is None.
+    """The move of `inode` to a new name, which `replaced` loses unless it is None.
 
     With `exchanges`, `replaced` gets the old name of `inode` (RENAME_EXCHANGE)."""
 
@@ -113,7 +115,7 @@ class Rename(_Logged):
 
 @dataclass(slots=True)
 class Sync(_Logged):
-    """Records a sync that returned success, or the sync of a directory that `failed`.
+    """A sync that returned success, or the sync of a directory that `failed`.
 
     `hollow` marks the sync of a directory that follows a failed one, with nothing changed since. On
     btrfs such a sync makes nothing durable.
@@ -142,7 +144,7 @@ class Sync(_Logged):
 
 @dataclass(slots=True)
 class SyncFailed(_Logged):
-    """Records a sync that failed, and lost `lost_units` of a file or `lost_names` of a directory.
+    """A sync that failed, and lost `lost_units` of a file or `lost_names` of a directory.
 
     With `reverted`, the cache has gone back to the durable state too, as on btrfs. Otherwise it
     shows the new bytes but counts them as clean, so no later sync writes them, as on ext4 and xfs.
@@ -156,7 +158,7 @@ class SyncFailed(_Logged):
 
 @dataclass(slots=True)
 class Ack(_Logged):
-    """Records an acknowledgement, which is an output that somebody could have acted on."""
+    """An acknowledgement, which is an output that somebody could have acted on."""
 
     what: object
 
@@ -186,7 +188,7 @@ def touched(op: MicroOp) -> set[int]:
 
 @dataclass(slots=True)
 class WriteCall:
-    """Holds the arguments of a write. A torn write leaves a prefix of `data` over `old`."""
+    """The arguments of a write. A torn write leaves a prefix of `data` over `old`."""
 
     call: int
     inode: int
@@ -198,7 +200,7 @@ class WriteCall:
 
 @dataclass(slots=True, eq=False)
 class Node:
-    """Holds an inode as every process sees it. `base_*` is its state when the disk was mounted."""
+    """An inode as every process sees it. `base_*` is its state when the disk was mounted."""
 
     number: int
     kind: OpKind
@@ -216,9 +218,7 @@ class Node:
     base_size: int = 0
     base_entries: dict[str, int] = field(default_factory=dict)
     recorded_modes: tuple[tuple[int, int], ...] = ()
-    """This holds the permissions of a real file, each with the length of the log when
-    it got them.
-    """
+    """The permissions that a real file has had, as pairs of a log length and a mode."""
 
     @property
     def first_name(self) -> str:
@@ -226,14 +226,14 @@ class Node:
 
 
 ROOT = 1
-"""This is the inode of the root directory."""
+"""The inode of the root directory."""
 
 NO_NAME = ""
-"""This is the old name of an inode that a rename has brought from elsewhere."""
+"""The old name of an inode that a rename has brought from elsewhere."""
 
 
 class Recorder:
-    """Holds the volatile state of one disk, and the log of all changes since it was mounted."""
+    """The volatile state of one disk, and the log of all changes since it was mounted."""
 
     def __init__(self, unit: int = BLOCK_BYTES) -> None:
         assert unit > 0 and BLOCK_BYTES % unit == 0, "a torn unit divides a block"
@@ -242,14 +242,14 @@ class Recorder:
         self.log: list[MicroOp] = []
         self.writes: dict[int, WriteCall] = {}
         self.calls = 0
-        self._born: dict[str, int] = {}
+        self._name_counts: dict[str, int] = {}
         self.new_node(OpKind.DIR, "").links = 1
 
     # --- building (also used by mounting a crash state) ------------------------------------------
 
     def new_node(self, kind: OpKind, name: str) -> Node:
         """Create an inode that has no name yet."""
-        count = self._born[name] = self._born.get(name, 0) + 1
+        count = self._name_counts[name] = self._name_counts.get(name, 0) + 1
         node = Node(ROOT + len(self.nodes), kind, f"{name}#{count}")
         self.nodes[node.number] = node
         return node
@@ -278,6 +278,7 @@ class Recorder:
         return node
 
     def link(self, parent: int, name: str, inode: int) -> None:
+        """Add a name for an inode to the directory `parent`."""
         entries = self.nodes[parent].entries
         assert name not in entries, "the caller has looked"
         entries[name] = inode
@@ -291,6 +292,7 @@ class Recorder:
         self.log.append(EntryDrop(len(self.log), self._call(), parent, name, inode))
 
     def rename(self, parent: int, name: str, to_parent: int, to_name: str) -> None:
+        """Move a directory entry, and replace any entry that has the new name."""
         source, target = self.nodes[parent].entries, self.nodes[to_parent].entries
         inode, replaced = source[name], target.get(to_name)
         call = self._call()
@@ -349,16 +351,18 @@ class Recorder:
             self._grow(call, inode, before, end)
 
     def _grow(self, call: int, inode: int, before: int, end: int) -> None:
+        """Log a file's growth: first up to the end of its last block, and then into new blocks."""
         log = self.log
-        edge = -(-before // BLOCK_BYTES) * BLOCK_BYTES
-        if before < edge:
-            inside = min(edge, end)
+        block_end = -(-before // BLOCK_BYTES) * BLOCK_BYTES
+        if before < block_end:
+            inside = min(block_end, end)
             log.append(SizeSet(len(log), call, inode, before, inside, Growth.IN))
             before = inside
         if end > before:
             log.append(SizeSet(len(log), call, inode, before, end, Growth.NEW))
 
     def truncate(self, inode: int, size: int) -> None:
+        """Set a file's size. Unless it grows, first log the zeroing of the units beyond its end."""
         call = self._call()
         node, log, unit = self.nodes[inode], self.log, self.unit
         buffer, before = node.data, len(node.data)
@@ -418,5 +422,6 @@ class Recorder:
         self.log.append(Ack(len(self.log), self.calls, what))
 
     def _call(self) -> int:
+        """Return the number of a new system call."""
         self.calls += 1
         return self.calls

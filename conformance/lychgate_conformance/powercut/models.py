@@ -1,4 +1,4 @@
-"""Defines the file-system models, which say what a crash may keep and what a sync makes durable.
+"""The file-system models, which say what a crash may keep and what a sync makes durable.
 
 Each model has one of these orders:
 
@@ -15,7 +15,7 @@ A verdict uses `portable`. The models of real file systems say where a bug can h
 follow the name of a model, as in `portable+512` or `xfs+lying`:
 
     512, 1    The device writes this many bytes atomically, instead of 4096.
-    lying     A sync makes nothing durable. Every store must then fail, which tests the judge.
+    lying       A sync makes nothing durable. Every store must then fail, which tests the suite.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ NUL = b"\0"
 
 
 class Order(enum.Enum):
-    """Says how metadata micro-ops are ordered."""
+    """The order in which metadata micro-ops reach the disk."""
 
     FREE = "free"
     JOURNAL = "journal"
@@ -43,49 +43,37 @@ class Order(enum.Enum):
 
 @dataclass(frozen=True, slots=True)
 class Model:
-    """Describes one file-system model. `./dev litmus` compares it with the real file system."""
+    """One file-system model. `./dev litmus` compares it with the real file system."""
 
     name: str
     order: Order
     data_before_size: bool = False
-    """If this is true, the bytes of a write are durable before its size."""
+    """Whether the bytes of a write are durable before its size."""
     torn_prefixes: bool = False
-    """If this is true, a file's last unsynced write may end at any byte, with its data
-    or without.
-    """
+    """Whether a file's last unsynced write may end at any byte, with its data or without."""
     growth_in_floats: bool = False
-    """If this is true, even growth inside an allocated block enters the journal only after
-    writeback.
-    """
+    """Whether even growth inside an allocated block enters the journal only after writeback."""
     zero_before_cut: bool = True
-    """If this is true, the tail of the last kept block is zeroed before the smaller size is
-    durable.
-    """
+    """Whether a truncation zeroes the tail of the last kept block before its size is durable."""
     cut_is_whole: bool = False
-    """If this is true, the bytes that a truncation changes, and later ones, appear only together
-    with it.
-    """
+    """Whether the bytes that a truncation changes, and later ones, appear only together with it."""
     split_cross_rename: bool = False
-    """If this is true, a rename between directories is two independent steps."""
+    """Whether a rename between directories is two independent steps."""
     replace_flushes: bool = False
-    """If this is true, a rename over an existing name waits for the bytes of what it moves."""
+    """Whether a rename over an existing name waits for the bytes of what it moves."""
     replace_allocates: bool = False
-    """If this is true, such a rename waits only for the size of the file, whose bytes may still be
-    NULs.
-    """
+    """Whether such a rename waits only for the size of the file, whose bytes may still be NULs."""
     unit: int = BLOCK_BYTES
     lying_flush: bool = False
     hollow_syncs: bool = False
-    """If this is true, the sync of a directory may return 0 and do nothing, after one
-    that failed.
-    """
+    """Whether the sync of a directory may return 0 and do nothing, after one that failed."""
 
     def durable_from(self, sync: Sync, log: Sequence[MicroOp]) -> int | None:
         """Return the moment from which the changes that a sync covers are durable, if there is one.
 
         Once the sync of a directory has really failed, ext4, XFS and Btrfs accept no change. So a
         crash may lose the directory's names only until the next change in the log. For the same
-        reason, a sync cannot have been hollow if a change follows it.
+        reason, a sync cannot have been `hollow` (successful but void) if a change follows it.
         """
         later = (at + 1 for at in range(sync.index, len(log)) if isinstance(log[at], Change))
         if self.lying_flush:
@@ -131,31 +119,33 @@ MODELS: dict[str, Model] = {
         Model("prefix", Order.PREFIX),
     )
 }
-"""Maps each name to its file-system model."""
+"""The file-system models by name."""
 
 FILE_SYSTEMS = {name: MODELS[name] for name in ("ext4", "xfs", "btrfs")}
-"""These models say on which real file systems a bug can happen."""
+"""The models that say on which real file systems a bug can happen."""
 
 VERDICT_MODELS = {PORTABLE.name: PORTABLE, **FILE_SYSTEMS}
-"""The option `--model` takes these values."""
+"""The values of the option `--model`."""
 
 
-KNOBS: dict[str, dict[str, Any]] = {
+OPTIONS: dict[str, dict[str, Any]] = {
     "512": {"unit": 512},
     "1": {"unit": 1},
     "lying": {"lying_flush": True},
 }
-"""Says which fields of a file-system model each option changes."""
+"""The fields of a file-system model that each option changes."""
 
 
 def find_model(name: str) -> Model:
     """Return the file-system model for a name such as `xfs+512`. Raise ValueError if unknown."""
-    plain, *knobs = name.split("+")
-    if plain not in MODELS:
-        raise ValueError(f"unknown file-system model {plain!r}; choose from {', '.join(MODELS)}")
-    model = MODELS[plain]
-    for knob in knobs:
-        if knob not in KNOBS:
-            raise ValueError(f"unknown option {knob!r} of a model; choose from {', '.join(KNOBS)}")
-        model = replace(model, **KNOBS[knob])
+    base, *options = name.split("+")
+    if base not in MODELS:
+        raise ValueError(f"unknown file-system model {base!r}; choose from {', '.join(MODELS)}")
+    model = MODELS[base]
+    for option in options:
+        if option not in OPTIONS:
+            raise ValueError(
+                f"unknown option {option!r} of a model; choose from {', '.join(OPTIONS)}"
+            )
+        model = replace(model, **OPTIONS[option])
     return replace(model, name=name)

@@ -1,4 +1,4 @@
-"""Lists all crash states of one moment of a small run, for the simulator and the litmus programs.
+"""All crash states of one moment of a small run, for the simulator and the litmus programs.
 
 This module has no rule of its own. It asks `timeline` and `listing`, which also give the verdicts.
 """
@@ -17,7 +17,7 @@ from lychgate_conformance.powercut.timeline import Timeline
 
 
 class Moment:
-    """Stands for a crash after `at` micro-ops, or after all of them."""
+    """A crash after `at` micro-ops, or after all of them."""
 
     def __init__(self, disk: Recorder, model: Model = PORTABLE, at: int | None = None) -> None:
         self._at = len(disk.log) if at is None else at
@@ -26,11 +26,11 @@ class Moment:
 
     def states(self) -> list[CrashState]:
         """Return every state that the crash may leave."""
-        found: dict[CrashState, CrashState] = {}
+        states: dict[CrashState, CrashState] = {}
         for state in map(self._replay.files, self._cuts(self._timeline.numbers)):
-            if state.hidden or state not in found:  # A second crash may expose hidden bytes.
-                found[state] = state
-        return list(found.values())
+            if state.hidden or state not in states:  # A second crash may expose hidden bytes.
+                states[state] = state
+        return list(states.values())
 
     def contents(self, inode: int, budget: int | None = None) -> set[bytes]:
         """Return every content that a file may have, whatever happens to its names.
@@ -43,7 +43,7 @@ class Moment:
     def entries(self, directory: int, *names: str) -> list[dict[str, int]]:
         """Return every way in which a directory may hold these names, or all of its names."""
         wanted = [(directory, name) for name in names or self._replay.names[directory]]
-        numbers = {number for it in wanted for number in self._replay.of_entry[it]}
+        numbers = {number for entry in wanted for number in self._replay.of_entry[entry]}
         return [self._entries(wanted, cut) for cut in self._cuts(numbers)]
 
     def durable_content(self, inode: int) -> bytes:
@@ -56,13 +56,15 @@ class Moment:
         return self._entries(wanted, self._timeline.losing(self._at, self._timeline.numbers))
 
     def _cuts(self, numbers: Iterable[int], budget: int | None = None) -> Iterable[Cut]:
+        """Return the distinct power cuts that lose only changes with these numbers."""
         part = self._timeline.only(numbers)
         assert budget or len(part.pending(self._at)) <= EXHAUSTIVE_MAX, "the run is small"
         return dict.fromkeys(cut for _, cut in islice(Cuts(part, [self._at]), budget))
 
     def _entries(self, wanted: list[tuple[int, str]], cut: Cut) -> dict[str, int]:
-        found = ((it[1], self._replay.inode_of(it, cut)) for it in wanted)
-        return {name: inode for name, inode in found if inode is not None}
+        """Map those of the wanted directory entries that survive a power cut to their inodes."""
+        inodes = ((entry[1], self._replay.inode_of(entry, cut)) for entry in wanted)
+        return {name: inode for name, inode in inodes if inode is not None}
 
     def _bytes(self, inode: int, cut: Cut) -> bytes:
         content = self._replay.content(self._replay.image_of(inode, cut))

@@ -1,4 +1,4 @@
-"""Looks up paths on a recorded disk as Linux does, and rejects the changes that Linux rejects."""
+"""Path lookup on a recorded disk, with the rules and the errors of Linux."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def failure(code: int, path: str | None = None) -> OSError:
 
 
 class MountedDisk:
-    """Finds the inodes of a disk by their paths."""
+    """A view of a simulated disk that finds its inodes by their paths."""
 
     def __init__(self, disk: Recorder) -> None:
         self.disk = disk
@@ -65,6 +65,7 @@ class MountedDisk:
         return f"{self.resolve(head or '/').rstrip('/')}/{name}"
 
     def _has_links(self) -> bool:
+        """Return True if the disk has a symbolic link. Search again only if it has new inodes."""
         if self._nodes_seen != len(self.disk.nodes):
             self._nodes_seen = len(self.disk.nodes)
             self._links = any(node.kind is OpKind.LINK for node in self.disk.nodes.values())
@@ -75,16 +76,17 @@ class MountedDisk:
         self._dirs = {"": ROOT, "/": ROOT}
 
     def _walk(self, path: str) -> int:
+        """Return the inode at a path, following symbolic links. Raise OSError if there is none."""
         resolved = self.resolve(path)
         number = ROOT
         for part in filter(None, resolved.split("/")):
             node = self.disk.nodes[number]
             if node.kind is not OpKind.DIR:
                 raise failure(errno.ENOTDIR, path)
-            found = node.entries.get(part)
-            if found is None:
+            child = node.entries.get(part)
+            if child is None:
                 raise failure(errno.ENOENT, path)
-            number = found
+            number = child
         return number
 
     def resolve(self, path: str) -> str:
@@ -103,8 +105,8 @@ class MountedDisk:
                     numbers.pop()
                 continue
             number = numbers[-1]
-            found = None if number is None else self.disk.nodes[number].entries.get(part)
-            node = None if found is None else self.disk.nodes[found]
+            child = None if number is None else self.disk.nodes[number].entries.get(part)
+            node = None if child is None else self.disk.nodes[child]
             if node is not None and node.kind is OpKind.LINK:
                 links += 1
                 if links > _LINKS_MAX:
@@ -114,12 +116,13 @@ class MountedDisk:
                 todo += [part for part in reversed(node.target.split("/")) if part not in ("", ".")]
                 continue
             done.append(part)
-            numbers.append(found)
+            numbers.append(child)
         return "/" + "/".join(done)
 
     # --- names ----------------------------------------------------------------------------------
 
     def rename(self, old: str, new: str) -> None:
+        """Rename a path, or raise the OSError that rename(2) would give."""
         parent, name = self.parent_of(old)
         to_parent, to_name = self.parent_of(new)
         nodes = self.disk.nodes
@@ -129,12 +132,12 @@ class MountedDisk:
         source = nodes[inode]
         number = nodes[to_parent].entries.get(to_name)
         target = None if number is None else nodes[number]
-        here, there = f"{self._plain(old)}/", f"{self._plain(new)}/"
-        if here.startswith(there) and source is not target:
+        old_prefix, new_prefix = f"{self._plain(old)}/", f"{self._plain(new)}/"
+        if old_prefix.startswith(new_prefix) and source is not target:
             raise failure(errno.ENOTEMPTY, new)
         if source.kind is OpKind.DIR:
             self.forget_paths()
-            if there.startswith(here) and source is not target:
+            if new_prefix.startswith(old_prefix) and source is not target:
                 raise failure(errno.EINVAL, old)
         if target is not None and target is not source:
             if target.kind is OpKind.DIR and source.kind is not OpKind.DIR:
@@ -170,6 +173,7 @@ def dirty_units(disk: Recorder, inode: int) -> list[int]:
 
 
 def since_sync(disk: Recorder, inode: int) -> Iterator[MicroOp]:
+    """Yield all micro-ops since an inode's last sync, even a failed one, the newest first."""
     for op in reversed(disk.log):
         of_all = isinstance(op, Sync) and op.scope is Scope.ALL
         if of_all or (isinstance(op, (Sync, SyncFailed)) and op.inode == inode):

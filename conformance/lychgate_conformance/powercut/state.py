@@ -1,4 +1,4 @@
-"""Defines crash states, which are the files on a disk after a crash, in a canonical form.
+"""Crash states, which are the files on a disk after a crash, in a canonical form.
 
 A crash state consists of names, types, bytes, and the names that share an inode. States with the
 same content are equal and have the same digest, whatever history led to them. A state can be
@@ -22,14 +22,14 @@ from lychgate_conformance.powercut.micro_ops import BLOCK_BYTES, ROOT, Node, OpK
 
 @dataclass(frozen=True, slots=True)
 class Symlink:
-    """Stands for the content of a symbolic link."""
+    """The content of a symbolic link."""
 
     target: str
 
 
 @dataclass(frozen=True, slots=True)
 class Directory:
-    """Stands for the content of a directory."""
+    """A placeholder for the content of a directory."""
 
 
 DIRECTORY = Directory()
@@ -39,17 +39,17 @@ Content = bytes | Symlink | Directory
 
 @dataclass(frozen=True, slots=True)
 class CrashState:
-    """Holds sorted relative paths, with `/` between their parts, and the content of each."""
+    """The files after a crash: sorted relative paths, and the content of each."""
 
     paths: tuple[str, ...]
     contents: tuple[Content, ...]
     groups: tuple[tuple[int, ...], ...] = ()
-    """Each group holds the positions of the paths that are hard links to one inode."""
+    """For each inode with several hard links, the positions of its paths."""
     hidden: Mapping[str, bytes] = field(default_factory=dict, compare=False, hash=False)
     modes: Mapping[str, int] = field(default_factory=dict, compare=False, hash=False)
-    """This holds the permissions of paths, where they are known."""
+    """The permissions of paths, where they are known."""
     special: tuple[str, ...] = field(default=(), compare=False, hash=False)
-    """These are the sockets and FIFOs of a real directory, which are not among `paths`."""
+    """The sockets and FIFOs of a real directory, which are not among `paths`."""
 
     def __post_init__(self) -> None:
         assert len(self.paths) == len(self.contents), "one content per path"
@@ -64,7 +64,11 @@ class CrashState:
 
     def files(self) -> dict[str, bytes]:
         """Return the regular files by path."""
-        return {p: c for p, c in zip(self.paths, self.contents, strict=True) if type(c) is bytes}
+        return {
+            path: content
+            for path, content in zip(self.paths, self.contents, strict=True)
+            if type(content) is bytes
+        }
 
     def digest(self) -> str:
         """Return the SHA-256 of the canonical form, in hexadecimal."""
@@ -132,12 +136,14 @@ class CrashState:
             if path in self.modes and not isinstance(content, Symlink):
                 # We must be able to fill a directory and to remove it again. A recorded program
                 # must not be able to make us create a file that runs with our user id.
-                ours = 0o700 if isinstance(content, Directory) else 0
-                os.chmod(target, self.modes[path] & 0o777 | ours)
+                owner_bits = 0o700 if isinstance(content, Directory) else 0
+                os.chmod(target, self.modes[path] & 0o777 | owner_bits)
 
     def _links(self) -> dict[str, str]:
         """Map each further name of a file to its first name."""
-        return {self.paths[it]: self.paths[group[0]] for group in self.groups for it in group[1:]}
+        return {
+            self.paths[index]: self.paths[group[0]] for group in self.groups for index in group[1:]
+        }
 
 
 def crash_state_of(
@@ -154,31 +160,31 @@ def crash_state_of(
 
 def inodes_of(disk: Recorder) -> dict[str, int]:
     """Map every path that exists at this moment to its inode."""
-    found: dict[str, int] = {}
+    inodes: dict[str, int] = {}
     todo: list[tuple[str, int]] = [("", ROOT)]
     while todo:
         prefix, number = todo.pop()
         for name, inode in disk.nodes[number].entries.items():
-            found[prefix + name] = inode
+            inodes[prefix + name] = inode
             if disk.nodes[inode].kind is OpKind.DIR:
                 todo.append((f"{prefix}{name}/", inode))
-    return found
+    return inodes
 
 
 def cached_state(disk: Recorder) -> CrashState:
     """Return what every process sees now, which is the state of a crash that loses nothing."""
-    found = inodes_of(disk)
-    paths = tuple(sorted(found))
-    contents = tuple(content_of(disk.nodes[found[path]]) for path in paths)
-    return CrashState(paths, contents, groups_of(found[path] for path in paths))
+    inodes = inodes_of(disk)
+    paths = tuple(sorted(inodes))
+    contents = tuple(content_of(disk.nodes[inodes[path]]) for path in paths)
+    return CrashState(paths, contents, groups_of(inodes[path] for path in paths))
 
 
 def groups_of(inodes: Iterable[object]) -> tuple[tuple[int, ...], ...]:
     """Return the groups of positions that hold the same inode."""
-    places: dict[object, list[int]] = {}
+    positions: dict[object, list[int]] = {}
     for position, inode in enumerate(inodes):
-        places.setdefault(inode, []).append(position)
-    return tuple(tuple(found) for found in places.values() if len(found) > 1)
+        positions.setdefault(inode, []).append(position)
+    return tuple(tuple(group) for group in positions.values() if len(group) > 1)
 
 
 def content_of(node: Node) -> Content:

@@ -1,4 +1,4 @@
-"""Says for each change of a run when it is durable, and which other changes it needs.
+"""The persistence order of a run: when each change is durable, and which other changes it needs.
 
 A crash may lose any change that is not durable yet, together with all changes that need it. These
 are the rules of docs/crash-handbook.md, and each takes one pass through the log:
@@ -44,7 +44,7 @@ NEVER = sys.maxsize
 
 @dataclass(frozen=True, slots=True)
 class MissingSync:
-    """Describes a sync that a run lacks. It belongs after the first `at` micro-ops of the log."""
+    """A sync that a run lacks. It belongs after the first `at` micro-ops of the log."""
 
     at: int
     scope: Scope
@@ -59,7 +59,10 @@ def sync_for(op: Change, at: int) -> MissingSync:
 
 
 class Timeline:
-    """Orders the changes of a run under one file-system model. A change is its replay position."""
+    """The persistence order of a run's changes under one file-system model.
+
+    A change is identified by its number, which is its index in `Replayer.changes`.
+    """
 
     def __init__(self, replay: Replayer, model: Model) -> None:
         self.replay = replay
@@ -67,17 +70,16 @@ class Timeline:
         self._floating = set(_floating(replay, model))
         self._order(range(len(replay.changes)))
         syncs = _Syncs(self)
-        self.settled_at = {it: syncs.settled_at.get(it, NEVER) for it in self.numbers}
-        """This maps each change to the moment at which it became durable or a failed
-        sync lost it.
-        """
+        self.settled_at = {number: syncs.settled_at.get(number, NEVER) for number in self.numbers}
+        """The moment at which each change became durable, or a failed sync lost it."""
         self.discarded = syncs.discarded
 
     def _order(self, numbers: Iterable[int]) -> None:
+        """Build the graph that says which of these changes can survive only with which others."""
         self.numbers = sorted(numbers)
-        """These are the changes that a crash may lose."""
+        """The changes that a crash may lose."""
         self._all_settled_at: list[int] = []
-        """For each change, this has the moment at which it and all earlier ones are settled."""
+        """For each change, the moment at which it and all earlier ones are settled."""
         self.needs: defaultdict[int, list[int]] = defaultdict(list)
         self.needed_by: defaultdict[int, list[int]] = defaultdict(list)
         pairs = [*_page_rules(self), *_metadata_rules(self, self._floating)]
@@ -89,44 +91,44 @@ class Timeline:
         """Return the timeline of some changes. Its crashes lose no other change."""
         part = copy.copy(self)
         part._order(numbers)
-        part.settled_at = {it: self.settled_at[it] for it in part.numbers}
+        part.settled_at = {number: self.settled_at[number] for number in part.numbers}
         return part
 
     def with_syncs(self, syncs: Iterable[MissingSync]) -> Timeline:
         """Return the timeline of the same run with more syncs. No position in the log shifts."""
         fixed = copy.copy(self)
         fixed.settled_at, fixed._all_settled_at = dict(self.settled_at), []
-        places: defaultdict[MissingSync, list[int]] = defaultdict(list)
-        for sync in sorted(syncs, key=lambda it: it.at):
-            places[MissingSync(0, sync.scope, sync.inode)].append(sync.at)
+        sync_moments: defaultdict[MissingSync, list[int]] = defaultdict(list)
+        for sync in sorted(syncs, key=lambda sync: sync.at):
+            sync_moments[MissingSync(0, sync.scope, sync.inode)].append(sync.at)
         for number in self.numbers:
             op = self.replay.changes[number]
-            ats = places.get(sync_for(op, 0), [])
-            first = bisect_left(ats, op.index + 1)
-            if first < len(ats):
-                _settle(self.needs, fixed.settled_at, number, ats[first] + 1)
+            moments = sync_moments.get(sync_for(op, 0), [])
+            first = bisect_left(moments, op.index + 1)
+            if first < len(moments):
+                _settle(self.needs, fixed.settled_at, number, moments[first] + 1)
         return fixed
 
     def pending(self, at: int) -> list[int]:
         """Return the changes that a crash at a moment may keep or lose."""
         if not self._all_settled_at:
-            moments = (self.settled_at[it] for it in self.numbers)
+            moments = (self.settled_at[number] for number in self.numbers)
             self._all_settled_at = list(accumulate(moments, max))
         first = bisect_right(self._all_settled_at, at)
         issued = self.numbers[first : bisect_left(self.numbers, self.replay.issued(at))]
-        return [it for it in issued if self.settled_at[it] > at]
+        return [number for number in issued if self.settled_at[number] > at]
 
     def losing(self, at: int, numbers: Iterable[int]) -> Cut:
         """Return the crash that loses these changes, if it can, and all changes that need them."""
         issued = self.replay.issued(at)
         lost: set[int] = set()
-        todo = [it for it in numbers if self.settled_at[it] > at]
+        todo = [number for number in numbers if self.settled_at[number] > at]
         while todo:
             number = todo.pop()
             if number < issued and number not in lost:
                 lost.add(number)
                 todo += self.needed_by.get(number, ())
-        lost.update(it for it, since in self.discarded.items() if since <= at)
+        lost.update(number for number, since in self.discarded.items() if since <= at)
         return Cut(at, frozenset(lost))
 
     def keeping(self, at: int, pending: Iterable[int], numbers: Iterable[int]) -> Cut:
@@ -155,7 +157,7 @@ def _settle(needs: dict[int, list[int]], settled_at: dict[int, int], number: int
 
 
 def _floating(replay: Replayer, model: Model) -> Iterator[int]:
-    """Yield the sizes that enter the journal only after the writeback of their bytes."""
+    """Yield the changes of size that enter the journal only after the writeback of their bytes."""
     sizes = {number: node.base_size for number, node in replay.disk.nodes.items()}
     synced = dict(sizes)
     for op in replay.disk.log:
@@ -211,7 +213,9 @@ def _metadata_rules(timeline: Timeline, floating: set[int]) -> Iterator[tuple[in
         if isinstance(op, UnitWrite) and model.order is not Order.PREFIX:
             continue
         follows, joins = _chains(op, number in floating, model)
-        yield from ((number, earlier) for earlier in {last[it] for it in follows if it in last})
+        yield from (
+            (number, earlier) for earlier in {last[chain] for chain in follows if chain in last}
+        )
         last.update(dict.fromkeys(joins, number))
         is_half = number + 1 in included and changes[number + 1].index == op.index
         if is_half and not model.split_cross_rename:
@@ -219,7 +223,11 @@ def _metadata_rules(timeline: Timeline, floating: set[int]) -> Iterator[tuple[in
 
 
 def _chains(op: Change, floats: bool, model: Model) -> tuple[list[object], list[object]]:
-    """Return the chains whose last change this one needs, and those whose last one it becomes."""
+    """Return the chains whose last change this one needs, and those whose last one it becomes.
+
+    A chain is a sequence of changes that reach the disk in order, and is named by a key. `floats`
+    means that the change is a new size that enters the journal only after writeback.
+    """
     own_size: list[object] = [("size", op.inode)] if isinstance(op, SizeSet) else []
     if model.order in (Order.FREE, Order.ALL):
         return own_size, own_size
@@ -234,9 +242,9 @@ def _chains(op: Change, floats: bool, model: Model) -> tuple[list[object], list[
     else:
         directories = {directory for directory, _ in entries(op)}
         shared = entries(op) if model.order is Order.OBJECT else directories
-        joins = [*shared, *(("names", it) for it in touched(op))]
+        joins = [*shared, *(("names", inode) for inode in touched(op))]
         related = touched(op) | directories
-        follows = [*shared, *((kind, it) for it in related for kind in ("names", "size"))]
+        follows = [*shared, *((kind, inode) for inode in related for kind in ("names", "size"))]
     grows = isinstance(op, SizeSet) and op.growth is not Growth.CUT
     if grows or (_replaces(op) and (model.replace_flushes or model.replace_allocates)):
         follows = [*follows, ("floating", op.inode)]
@@ -244,6 +252,7 @@ def _chains(op: Change, floats: bool, model: Model) -> tuple[list[object], list[
 
 
 def _replaces(op: Change) -> bool:
+    """Return True if a change is a rename over an existing name."""
     return isinstance(op, Rename) and op.replaced is not None and not op.exchanges
 
 
@@ -251,7 +260,7 @@ def _replaces(op: Change) -> bool:
 
 
 class _Syncs:
-    """Goes through a log, and notes which sync settles each change."""
+    """The moment at which a sync makes each change of a log durable, or fails and discards it."""
 
     def __init__(self, timeline: Timeline) -> None:
         self._changes, self._model = timeline.replay.changes, timeline.model
@@ -274,19 +283,22 @@ class _Syncs:
             if isinstance(op, SyncFailed):
                 self._discard(op)
             elif (moment := self._model.durable_from(op, self._disk.log)) is not None:
-                asked: Iterable[int]
+                forced: Iterable[int]
                 covered = issued if op.began is None else timeline.replay.issued(op.began)
                 if op.scope is Scope.ALL:
-                    asked, all_synced = range(all_synced, covered), max(all_synced, covered)
+                    forced, all_synced = range(all_synced, covered), max(all_synced, covered)
                 else:
-                    asked = [it for it in self._asked_for(op) if it < covered]
-                for number in asked:
+                    forced = [number for number in self._forced_by(op) if number < covered]
+                for number in forced:
                     _settle(timeline.needs, self.settled_at, number, moment)
         if self._model.order is Order.ALL:
-            self.settled_at = {it: timeline.replay.end_of(it) for it in timeline.numbers}
+            self.settled_at = {
+                number: timeline.replay.end_of(number) for number in timeline.numbers
+            }
         self.settled_at |= self.discarded
 
     def _note(self, number: int) -> None:
+        """Index a change under each file and directory whose sync may make it durable."""
         op = self._changes[number]
         if isinstance(op, SizeSet):
             self._last_size[op.inode] = number
@@ -299,48 +311,57 @@ class _Syncs:
             self._inside[directory].append(number)
         self._parents[op.inode].add(entry_of(op)[0])
 
-    def _unsettled(self, lists: dict[int, list[int]], inode: int) -> list[int]:
+    def _unsettled(self, by_inode: dict[int, list[int]], inode: int) -> list[int]:
         """Return the changes of an inode that are not durable when the present sync begins."""
-        lists[inode] = [
-            number for number in lists[inode] if self.settled_at.get(number, NEVER) > self._now
+        by_inode[inode] = [
+            number for number in by_inode[inode] if self.settled_at.get(number, NEVER) > self._now
         ]
-        return lists[inode]
+        return by_inode[inode]
 
-    def _asked_for(self, sync: Sync) -> list[int]:
+    def _forced_by(self, sync: Sync) -> list[int]:
         """Return the changes that the sync of one file or directory forces directly."""
         changes, inode = self._changes, sync.inode
         if sync.scope is Scope.DIR:
-            found = self._unsettled(self._inside, inode)
+            forced = self._unsettled(self._inside, inode)
         else:
-            data = ((it, changes[it]) for it in self._unsettled(self._data, inode))
+            data = ((number, changes[number]) for number in self._unsettled(self._data, inode))
             unit = self._disk.unit
-            found = [it for it, op in data if isinstance(op, DataOp) and sync.covers(op, unit)]
+            forced = [
+                number for number, op in data if isinstance(op, DataOp) and sync.covers(op, unit)
+            ]
         if self._model.order in (Order.FREE, Order.ALL):
-            return found
+            return forced
         names = self._unsettled(self._names, inode)
         if sync.scope is Scope.DATA:
-            return [*found, *(it for it in names if it < self._last_size.get(inode, -1))]
-        if sync.scope is Scope.FILE and self._model.order is not Order.OBJECT:
-            return [*found, *names]
-        way = [inode]
-        for child in way if sync.scope is Scope.FILE else ():
-            way += self._parents[child].difference(way)
-        for one in way:
-            found = found + [
-                it for it in self._unsettled(self._names, one) if changes[it].inode == one
+            return [
+                *forced,
+                *(number for number in names if number < self._last_size.get(inode, -1)),
             ]
-        return found
+        if sync.scope is Scope.FILE and self._model.order is not Order.OBJECT:
+            return [*forced, *names]
+        # On Btrfs, the fsync of a file also forces the names of the directories above it.
+        ancestors = [inode]
+        for child in ancestors if sync.scope is Scope.FILE else ():
+            ancestors += self._parents[child].difference(ancestors)
+        for ancestor in ancestors:
+            forced = forced + [
+                number
+                for number in self._unsettled(self._names, ancestor)
+                if changes[number].inode == ancestor
+            ]
+        return forced
 
     def _discard(self, failed: SyncFailed) -> None:
+        """Note the pending changes that a failed sync has lost for good."""
         if self._model.order is Order.ALL and not failed.reverted:
             return  # The cache still has the bytes, and it outlives a process.
-        found = []
+        lost = []
         for number in self._unsettled(self._data, failed.inode):
             op = self._changes[number]
             if failed.reverted or (isinstance(op, UnitWrite) and op.unit in failed.lost_units):
-                found.append(number)
+                lost.append(number)
         for number in self._unsettled(self._inside, failed.inode):
             if any(name in failed.lost_names for _, name in entries(self._changes[number])):
-                found.append(number)
-        for number in found:
+                lost.append(number)
+        for number in lost:
             self.discarded.setdefault(number, failed.index + 1)

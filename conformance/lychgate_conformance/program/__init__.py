@@ -1,12 +1,12 @@
-"""This package finds what a power cut may do to the files that any program writes.
+"""Crash-consistency testing of any program: what a power cut may do to the files that it writes.
 
-    record     runs the program under strace, and keeps what it did to the files of one directory
-    rule       says which states of one file are allowed, which are damage, and which are undecided
-    judge      searches the crash states of a run with that rule
-    checker    shows crash states to a checker, which is a command that the user supplies
-    checked    gives the verdict of such a checker
-    findings   holds a verdict and its findings, and puts them into words
-    states     writes crash states into directories, for a test
+    record           runs the program under strace, and keeps what it did to one directory
+    rule             says which states of one file are allowed, damaged or undecided
+    without_checker  searches the crash states of a run with that rule
+    checker          shows crash states to a checker, which is a command that the user supplies
+    with_checker     gives the verdict of such a checker
+    findings         holds a verdict and its findings, and puts them into words
+    states           writes crash states into directories, for a test
 
 `lychgate crash` is the command, and `crash_states` is the function for tests.
 """

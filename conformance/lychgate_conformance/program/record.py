@@ -1,4 +1,4 @@
-"""Records what a program does to the files of one directory, and when it reports success.
+"""The recording of what a program does to one directory, and of when it reports success.
 
 A command runs under strace. A function runs in this process, to which strace attaches meanwhile.
 A line on standard output is a report, and so is the exit code 0, or the function's return. If the
@@ -58,7 +58,7 @@ _TERMINAL_CODES = re.compile(r"\x1b\[[0-?]*[ -/]*[@-~]|[\x00-\x08\x0b-\x1f]")
 
 @dataclass(frozen=True)
 class Ignored:
-    """Matches the files that do not matter against shell patterns.
+    """A predicate that matches the files that do not matter against shell patterns.
 
     A pattern matches a path, a directory on the way to it, or a single name in it. Paths may be
     absolute, or relative to `files` or to the current directory.
@@ -68,29 +68,33 @@ class Ignored:
     patterns: tuple[str, ...] = ()
 
     def __call__(self, path: str) -> bool:
-        whole = PurePosixPath(self.files, path)
-        shown = PurePosixPath(path)
-        texts = [*shown.parts, *map(str, [shown, *shown.parents[:-1], whole])]
-        texts += [str(self.files / it) for it in shown.parents[:-1]]
+        absolute = PurePosixPath(self.files, path)
+        given = PurePosixPath(path)
+        texts = [*given.parts, *map(str, [given, *given.parents[:-1], absolute])]
+        texts += [str(self.files / parent) for parent in given.parents[:-1]]
         return any(fnmatchcase(text, pattern) for text in texts for pattern in self._patterns)
 
     @cached_property
     def _patterns(self) -> list[str]:
-        given = [os.path.normpath(it) for it in self.patterns]
-        return [*ALWAYS_IGNORED, *given, *(os.path.abspath(it) for it in given if "/" in it)]
+        given = [os.path.normpath(pattern) for pattern in self.patterns]
+        return [
+            *ALWAYS_IGNORED,
+            *given,
+            *(os.path.abspath(pattern) for pattern in given if "/" in pattern),
+        ]
 
 
 @dataclass(frozen=True)
 class ProgramRun:
-    """Holds the recording of one run of a program."""
+    """The recording of one run of a program."""
 
     recording: Recording
     files: Path
-    """This is the directory whose files are looked at."""
+    """The recorded directory."""
     is_ignored: Ignored
     exit_code: int = 0
     has_mapped: bool = False
-    """This says whether the program has written through a shared map."""
+    """Whether the program has written through a shared map."""
 
     @cached_property
     def replay(self) -> Replayer:
@@ -102,37 +106,41 @@ class ProgramRun:
 
     @cached_property
     def _reports(self) -> tuple[str, ...]:
+        """The text of each acknowledgement. The log holds a printed line as (adapter, index)."""
         acks = (op.what for op in self.recording.disk.log if isinstance(op, Ack))
         output_lines = self.recording.output_lines
-        return tuple(_text(output_lines[it[1]].line) if isinstance(it, tuple) else str(it) for it in acks)
+        return tuple(
+            _text(output_lines[ack[1]].line) if isinstance(ack, tuple) else str(ack) for ack in acks
+        )
 
 
 def _text(line: bytes) -> str:
+    """Decode a line of output, without the terminal's control codes."""
     return _TERMINAL_CODES.sub("", line.decode("utf-8", "replace"))
 
 
 def run_command(
-    words: Sequence[str],
+    command: Sequence[str],
     files: Path,
-    heard: Callable[[bytes], object],
+    on_output: Callable[[bytes], object],
     ignore: Sequence[str] = (),
     reports: re.Pattern[str] = re.compile(r"\S"),
 ) -> ProgramRun:
-    """Run a command and record what it does below `files`. `heard` is given its output.
+    """Run a command and record what it does below `files`. `on_output` is given its output.
 
     Only lines in which `reports` is found count as reports. The command gets a pseudo-terminal,
     because most programs hold their lines back when they write to a pipe.
     """
     need_strace()
     files = files.resolve()
-    own = inherited_by(os.getpid())
+    this_process = inherited_by(os.getpid())
     # Our own output may go to a file in the directory, which is not one of the program's files.
-    outputs = [glob.escape(it.path) for it in own.descriptors if it.number in (1, 2)]
+    outputs = [glob.escape(fd.path) for fd in this_process.descriptors if fd.number in (1, 2)]
     is_ignored = Ignored(files, (*ignore, *outputs))
-    start = _before(files)
+    start = _initial_state(files)
     environment = {**os.environ, "PAGER": "cat", "GIT_PAGER": "cat"}
-    events, mapped, terminal, exit_code = _traced(words, files, heard, env=environment)
-    passed_on = tuple(it for it in own.descriptors if it.number in (0, 2))
+    events, mapped, terminal, exit_code = _traced(command, files, on_output, env=environment)
+    passed_on = tuple(fd for fd in this_process.descriptors if fd.number in (0, 2))
     first = (events[0].pid,) if events else ()
     try:
         recording = record(
@@ -141,7 +149,7 @@ def run_command(
             start,
             [terminal],
             os.getcwd(),
-            inherited=[Inherited(first, own.place, passed_on)],
+            inherited=[Inherited(first, this_process.cwd, passed_on)],
             mapped=mapped,
             is_ignored=is_ignored,
             is_report=lambda line: reports.search(_text(line)) is not None,
@@ -154,20 +162,20 @@ def run_command(
 
 
 def trace_checker(
-    words: Sequence[str], directory: Path, env: Mapping[str, str], request: str, limit_s: float
+    command: Sequence[str], directory: Path, env: Mapping[str, str], request: str, limit_s: float
 ) -> list[Event]:
     """Return the calls of a checker that is started in `directory` and reads `request`.
 
     Whatever still runs when the checker has ended, or after `limit_s` seconds, is ended.
     """
-    with tempfile.TemporaryDirectory(prefix="lychgate-crash-") as away:
-        trace, asked = Path(away, "trace"), Path(away, "request")
-        asked.write_text(request, encoding="utf-8")
+    with tempfile.TemporaryDirectory(prefix="lychgate-crash-") as scratch:
+        trace, request_file = Path(scratch, "trace"), Path(scratch, "request")
+        request_file.write_text(request, encoding="utf-8")
         # strace waits for a server that the checker leaves behind, so a shell tells us of the end.
-        shell = ["sh", "-c", '"$@" > /dev/null 2>&1; echo', "sh", *words]
+        shell = ["sh", "-c", '"$@" > /dev/null 2>&1; echo', "sh", *command]
         traced = [*strace.options(trace, RECORDED, quick=False, raw=RAW), "--", *shell]
         with (
-            asked.open("rb") as stdin,
+            request_file.open("rb") as stdin,
             subprocess.Popen(
                 traced, cwd=directory, env=env, stdin=stdin, stdout=subprocess.PIPE
             ) as process,
@@ -181,36 +189,42 @@ def trace_checker(
 
 
 def _traced(
-    words: Sequence[str], files: Path, heard: Callable[[bytes], object], env: Mapping[str, str]
+    command: Sequence[str],
+    files: Path,
+    on_output: Callable[[bytes], object],
+    env: Mapping[str, str],
 ) -> tuple[list[Event], list[MappedEvent] | None, str, int]:
     """Run a command. Return its calls, its writes to memory maps, its terminal and exit code."""
-    with tempfile.TemporaryDirectory(prefix="lychgate-crash-") as away:
-        trace = Path(away, "trace")
+    with tempfile.TemporaryDirectory(prefix="lychgate-crash-") as scratch:
+        trace = Path(scratch, "trace")
         # strace must not use a seccomp filter, because the watcher's would hide calls from it.
         options = strace.options(trace, RECORDED, quick=False, raw=RAW)
         watcher = MapWatcher(files)
         try:
-            terminal, exit_code = _on_terminal([*options, "--", *watcher.words, *words], heard, env)
+            terminal, exit_code = _on_terminal(
+                [*options, "--", *watcher.command_prefix, *command], on_output, env
+            )
         finally:
             mapped = watcher.end()
         return read_trace(trace), mapped, terminal, exit_code
 
 
 def _on_terminal(
-    words: Sequence[str], heard: Callable[[bytes], object], env: Mapping[str, str]
+    command: Sequence[str], on_output: Callable[[bytes], object], env: Mapping[str, str]
 ) -> tuple[str, int]:
-    ours, theirs = os.openpty()
-    with open(ours, "rb", 0) as output:
-        with open(theirs, "wb", 0):
-            name = os.ttyname(theirs)
-            settings = termios.tcgetattr(theirs)
+    """Run a command that prints to a pseudo-terminal. Return the terminal and the exit code."""
+    reader_fd, terminal_fd = os.openpty()
+    with open(reader_fd, "rb", 0) as output:
+        with open(terminal_fd, "wb", 0):
+            name = os.ttyname(terminal_fd)
+            settings = termios.tcgetattr(terminal_fd)
             settings[1] &= ~termios.OPOST  # We want the bytes as the program wrote them.
-            termios.tcsetattr(theirs, termios.TCSANOW, settings)
-            termios.tcsetwinsize(theirs, (50, 200))
-            process = subprocess.Popen(words, stdout=theirs, env=env)
+            termios.tcsetattr(terminal_fd, termios.TCSANOW, settings)
+            termios.tcsetwinsize(terminal_fd, (50, 200))
+            process = subprocess.Popen(command, stdout=terminal_fd, env=env)
         try:
             while data := _read_terminal(output.fileno()):
-                heard(data)
+                on_output(data)
             return name, process.wait()
         except BaseException:
             _end_traced(process)
@@ -247,20 +261,20 @@ def run_function(
     need_strace()
     files = files.resolve()
     is_ignored = Ignored(files, tuple(ignore))
-    start = _before(files)
+    start = _initial_state(files)
     inherited = []
     for pid in family(os.getpid()):
         with suppress(OSError):  # A child may have ended.
             inherited.append(inherited_by(pid))
-    with tempfile.TemporaryDirectory(prefix="lychgate-crash-") as away, _may_be_traced():
-        output = Path(away) / "trace"
+    with tempfile.TemporaryDirectory(prefix="lychgate-crash-") as scratch, _may_be_traced():
+        output = Path(scratch) / "trace"
         tracer = Attached(os.getpid(), output, RECORDED)
         try:
             action()
         finally:
             tracer.detach()
         events = read_trace(output)
-    directory = inherited[0].place.directory
+    directory = inherited[0].cwd.directory
     recording = record(
         events, files, start, [], directory, inherited=inherited, is_ignored=is_ignored
     )
@@ -279,10 +293,11 @@ def _may_be_traced() -> Iterator[None]:
         libc.prctl(_PR_SET_PTRACER, 0, 0, 0, 0)
 
 
-def _before(files: Path) -> CrashState:
+def _initial_state(files: Path) -> CrashState:
+    """Read a directory before the run. Raise NotTested if it is too large or unreadable."""
     try:
-        paths = [Path(at, name) for at, _, names in os.walk(files) for name in names]
-        sizes = {it: it.lstat().st_size for it in paths}
+        paths = [Path(directory, name) for directory, _, names in os.walk(files) for name in names]
+        sizes = {path: path.lstat().st_size for path in paths}
         if sum(sizes.values()) > BYTES_MAX:
             raise NotTested(
                 f"the files in {files} hold more than {BYTES_MAX >> 20} MiB, and the largest is "

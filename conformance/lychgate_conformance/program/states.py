@@ -1,4 +1,4 @@
-"""Gives a test the crash states of a function as real directories, for its own assertions.
+"""The crash states of a function as real directories, for a test's own assertions.
 
 Each state is written into a directory of its own, in memory where that is possible, and is removed
 when the next one is asked for.
@@ -29,38 +29,41 @@ _log = logging.getLogger(__name__)
 
 
 class StateDirectories:
-    """Iterates over the crash states of one run, and can explain the current one."""
+    """An iterator over the crash states of one run, which can explain the current one."""
 
     def __init__(self, run: ProgramRun, model: str, after_return: bool, limit: int | None) -> None:
         self._run, self._after_return = run, after_return
         self._timeline = Timeline(run.replay, VERDICT_MODELS[model]).only(changes_that_matter(run))
         moments = run.replay.moments[-1:] if after_return else moments_of(self._timeline)
-        self._listing = Listing(self._timeline, limit or STATES, moments, every_moment=limit is None)
+        self._listing = Listing(
+            self._timeline, limit or STATES, moments, every_moment=limit is None
+        )
         self._current: Cut | None = None
-        self._places = self._write_each()
+        self._directories = self._write_each()
 
     def __iter__(self) -> Iterator[Path]:
         return self
 
     def __next__(self) -> Path:
-        return next(self._places)
+        return next(self._directories)
 
     def close(self) -> None:
         """Remove the directory of the current state."""
-        self._places.close()
+        self._directories.close()
 
     def _write_each(self) -> Generator[Path, None, None]:
+        """Yield a directory for each distinct state, and warn at the end if some were left out."""
         base = memory_directory("lychgate-states-")
         seen: set[bytes] = set()
         try:
             for cut, (_, digest), tree in self._listing.trees():
                 if digest not in seen:
                     seen.add(digest)
-                    self._current, place = cut, base / str(len(seen))
+                    self._current, state_dir = cut, base / str(len(seen))
                     files = without_rebuilt(self._run.replay.files_of(tree))
-                    moved(files, self._run.files, place).write_to(place)
-                    yield place
-                    shutil.rmtree(place, ignore_errors=True)
+                    moved(files, self._run.files, state_dir).write_to(state_dir)
+                    yield state_dir
+                    shutil.rmtree(state_dir, ignore_errors=True)
             self._current = None
         finally:
             shutil.rmtree(base, ignore_errors=True)
@@ -82,13 +85,13 @@ class StateDirectories:
             is_late = not self._after_return or replay.reported(cut.at) > 0
             return is_late and identities.of(replay.tree(cut)) == shown
 
-        found = blame(self._timeline, self._current, is_shown)
-        where = file_systems(replay, sorted({found.cut.at, self._current.at}), is_shown)
+        cause = blame(self._timeline, self._current, is_shown)
+        affected = file_systems(replay, sorted({cause.cut.at, self._current.at}), is_shown)
         finding = Finding(
             "The test was looking at a crash state:",
-            [Outcome("The test fails in this state", where)],
+            [Outcome("The test fails in this state", affected)],
             self._run,
-            found.cut,
+            cause.cut,
             suggest(self._timeline, [self._current], is_shown),
         )
         return "\n".join(finding_lines(finding.as_json()))
@@ -105,14 +108,23 @@ def crash_states(
 ) -> StateDirectories:
     """Call `action`, and iterate over the states in which a power cut may leave a directory.
 
-    Each state is a directory, which lasts until the next one is asked for. The states cover every
-    moment of the run, followed by up to 1,000 others, and a log message says if those were
-    sampled. `limit` caps all states together, and a RuntimeWarning says if that left a moment
-    out. With `after_return`, power is cut only after `action` has returned. `model` and `ignore`
-    are those of `lychgate crash`.
+    The states cover every moment of the run, followed by up to 1,000 others, and a log message
+    says if those were sampled. Recording needs strace on Linux.
 
-    Needs strace on Linux. Raises `NotTested` if the calls cannot be recorded or change no file
-    in the directory, and whatever `action` raises.
+    Args:
+        action: The function to record. It is called once, and its exceptions are passed on.
+        files: The directory whose files are recorded.
+        after_return: Whether power is cut only after `action` has returned.
+        limit: The greatest number of states. A RuntimeWarning says if it left a moment out.
+        model: The file-system model: `portable`, `ext4`, `xfs` or `btrfs`.
+        ignore: Shell patterns of the files that do not matter.
+
+    Returns:
+        An iterator of directories. Each holds one state, and lasts until the next is asked for.
+
+    Raises:
+        NotTested: The calls cannot be recorded, or they change no file in the directory.
+        ValueError: The file-system model is unknown.
     """
     if model not in VERDICT_MODELS:
         raise ValueError(
@@ -121,6 +133,6 @@ def crash_states(
     run = run_function(action, Path(files), ignore)
     if not run.replay.changes:
         raise NotTested(f"the function changed no file in {run.files}")
-    if elsewhere := [it for it in run.recording.elsewhere if not run.is_ignored(it)]:
+    if elsewhere := [path for path in run.recording.elsewhere if not run.is_ignored(path)]:
         _log.warning("the crash states leave out %s, outside %s", some(elsewhere), run.files)
     return StateDirectories(run, model, after_return, limit)

@@ -1,4 +1,4 @@
-"""Judges the crash states of a run with a checker that the user supplies.
+"""The verdict on the crash states of a run, from a checker that the user supplies.
 
 The checker itself is tested too: it must accept the files as the program left them, must not read
 the real files, and must reject a directory that is obviously ruined.
@@ -51,21 +51,21 @@ def judge_by(
         verdict.states += 1
         progress(verdict.states)
 
-    checked = _Checked(checker, run, model, limit, count)
-    if not checked.paths:
+    search = _CheckerSearch(checker, run, model, limit, count)
+    if not search.paths:
         verdict.not_judged.append(f"The program changed no file in {run.files}.")
         return verdict.complete(run)
-    last = checked.question(Cut(len(run.replay.disk.log)))
+    last = search.question(Cut(len(run.replay.disk.log)))
     if problem := checker.problem(last):
         raise NotTested(f"the checker rejects the files even without a power cut: {problem}")
-    if real := sorted(checker.real_files_opened(last).intersection(checked.paths)):
+    if real := sorted(checker.real_files_opened(last).intersection(search.paths)):
         raise NotTested(
             f"the checker opens the real {some(real)} in {run.files}, and not the crash state. "
             "Make it use relative paths or, with --stays, the `path` of each request"
         )
-    verdict.files, verdict.coverage = len(checked.paths), checked.search()
-    verdict.findings = checked.findings()
-    if not verdict.findings and not any(map(checker.problem, _ruined(last, checked.paths))):
+    verdict.files, verdict.coverage = len(search.paths), search.search()
+    verdict.findings = search.findings()
+    if not verdict.findings and not any(map(checker.problem, _ruined(last, search.paths))):
         verdict.not_judged.append(
             "The checker accepts even an empty directory, and files that are empty or full of "
             "garbage. Make it read the files of the crash state."
@@ -89,8 +89,8 @@ def _kind(problem: str) -> str:
     return re.sub(r"\d+|'[^']*'|\"[^\"]*\"|\[.*\]", "", problem)
 
 
-class _Checked:
-    """Holds one run, and what the checker has said about its crash states."""
+class _CheckerSearch:
+    """The search of one run for crash states that the checker rejects, with its cached results."""
 
     def __init__(
         self,
@@ -102,7 +102,9 @@ class _Checked:
     ) -> None:
         self.checker, self.run, self.count = checker, run, count
         self._limit = limit
-        self.paths = [it.path for it in changed_files(run.replay) if not run.is_ignored(it.path)]
+        self.paths = [
+            file.path for file in changed_files(run.replay) if not run.is_ignored(file.path)
+        ]
         self._changes = changes_that_matter(run)
         self._timeline = Timeline(run.replay, model).only(self._changes)
         self._identities = Identities(run.replay)
@@ -110,9 +112,11 @@ class _Checked:
         self._bad: list[Cut] = []
 
     def question(self, cut: Cut) -> Question:
+        """Return the checker's input for a power cut: the files, and the reports before it."""
         return Question(without_rebuilt(self.run.replay.files(cut)), self.run.reports(cut.at))
 
     def _identity(self, cut: Cut) -> tuple[int, bytes]:
+        """Return the cache key of a crash state: its number of reports and its digest."""
         replay = self.run.replay
         return replay.reported(cut.at), self._identities.of(replay.tree(cut))
 
@@ -124,8 +128,11 @@ class _Checked:
         return self._problems[identity]
 
     def _listing(self, timeline: Timeline) -> Listing:
+        """List the crash states to check, at each report and wherever the states change."""
         moments = sorted({*moments_of(timeline), *self.run.replay.reports})
-        listing = Listing(timeline, self._limit or STATES, moments, every_moment=self._limit is None)
+        listing = Listing(
+            timeline, self._limit or STATES, moments, every_moment=self._limit is None
+        )
         listing.identities = self._identities
         return listing
 
@@ -170,46 +177,52 @@ class _Checked:
             kinds[_kind(self.problem_of(cut))].append(cut)
         causes: dict[tuple[object, ...], tuple[Blame, dict[str, list[Cut]]]] = {}
         for kind, cuts in islice(kinds.items(), _KINDS_MAX):
-            simplest = min(cuts, key=lambda it: (it.tear is not None, it.at, len(it.lost)))
+            simplest = min(cuts, key=lambda cut: (cut.tear is not None, cut.at, len(cut.lost)))
             if not self.checker.problem(self.question(simplest)):
                 raise NotTested(
                     f"the checker said {self.problem_of(simplest)!r} about a crash state, and then "
                     "accepted it. Two copies of the checker run at a time, so make sure that "
                     "they share no files and no ports"
                 )
-            found = blame(self._timeline, simplest, self._has_one_of({kind}))
-            causes.setdefault(self._cause(found), (found, {}))[1][kind] = cuts
-        findings = [self._finding(found, own) for found, own in causes.values()]
-        return sorted(findings, key=lambda it: -len(it.outcomes[0].file_systems))
+            blamed = blame(self._timeline, simplest, self._has_one_of({kind}))
+            causes.setdefault(self._cause(blamed), (blamed, {}))[1][kind] = cuts
+        findings = [self._finding(blamed, cuts_by_kind) for blamed, cuts_by_kind in causes.values()]
+        return sorted(findings, key=lambda finding: -len(finding.outcomes[0].file_systems))
 
     def _has_one_of(self, kinds: set[str]) -> Callable[[Cut], bool]:
+        """Return a predicate for the states that the checker rejects with one of these messages."""
         return lambda cut: bool(problem := self.problem_of(cut)) and _kind(problem) in kinds
 
-    def _cause(self, found: Blame) -> tuple[object, ...]:
+    def _cause(self, blamed: Blame) -> tuple[object, ...]:
         """Return the kind of sync that is missing, and the kind of call that it must precede.
 
         All states that no sync can prevent share one cause, which is the order of the changes.
         """
-        fix = suggest(self._timeline, [found.cut], lambda it: bool(self.problem_of(it)), _SYNCS_MAX)
-        if found.sync is None or not fix.helps:
+        fix = suggest(
+            self._timeline, [blamed.cut], lambda cut: bool(self.problem_of(cut)), _SYNCS_MAX
+        )
+        if blamed.sync is None or not fix.helps:
             return (None,)
-        step = self.run.recording.step_of(found.cut.at - 1)
-        return found.sync.scope, "" if step is None else short(step).partition(" ")[0]
+        step = self.run.recording.step_of(blamed.cut.at - 1)
+        return blamed.sync.scope, "" if step is None else short(step).partition(" ")[0]
 
-    def _finding(self, found: Blame, kinds: dict[str, list[Cut]]) -> Finding:
+    def _finding(self, blamed: Blame, kinds: dict[str, list[Cut]]) -> Finding:
+        """Build the finding for one cause, from its shrunk example and its states by message."""
         bad = list(chain.from_iterable(kinds.values()))
         is_bad = self._has_one_of(set(kinds))
-        fix, proof = (None, 0) if found.sync is None else self._proven(bad, is_bad)
+        fix, proof = (None, 0) if blamed.sync is None else self._proven(bad, is_bad)
         # The example shows the first kind, because `findings` has shrunk a state of that kind.
         outcomes: list[Outcome] = []
         for kind, cuts in islice(kinds.items(), _OUTCOMES_SHOWN):
-            shown = cuts[0] if outcomes else found.cut
-            where = self._file_systems([shown, *cuts], self._has_one_of({kind}))
-            outcomes.append(Outcome(f"The checker says: {self.problem_of(shown)}", where))
+            shown = cuts[0] if outcomes else blamed.cut
+            affected = self._file_systems([shown, *cuts], self._has_one_of({kind}))
+            outcomes.append(Outcome(f"The checker says: {self.problem_of(shown)}", affected))
         problem = "A power cut may leave files that the checker rejects:"
-        return Finding(problem, outcomes, self.run, found.cut, fix, proof)
+        return Finding(problem, outcomes, self.run, blamed.cut, fix, proof)
 
     def _proven(self, bad: list[Cut], is_bad: Callable[[Cut], bool]) -> tuple[Fix, int]:
+        """Return syncs that prevent these states, and the number of states checked with them."""
+
         def search_again(timeline: Timeline) -> tuple[list[Cut], int]:
             judged = list(self._judged(self._listing(timeline)))
             return [cut for cut, problem in judged if problem and is_bad(cut)], len(judged)
@@ -218,9 +231,9 @@ class _Checked:
 
     def _file_systems(self, bad: list[Cut], is_bad: Callable[[Cut], bool]) -> list[str]:
         """Return the file systems that can leave a bad state at the moments of these states."""
-        ats = sorted({it.at for it in bad})
-        moments = sorted({bad[0].at, *ats[:: len(ats) // 12 + 1], ats[-1]})
-        timelines = {name: Timeline(self.run.replay, it) for name, it in FILE_SYSTEMS.items()}
+        bad_moments = sorted({cut.at for cut in bad})
+        moments = sorted({bad[0].at, *bad_moments[:: len(bad_moments) // 12 + 1], bad_moments[-1]})
+        timelines = {name: Timeline(self.run.replay, model) for name, model in FILE_SYSTEMS.items()}
         return [
             name
             for name, timeline in timelines.items()

@@ -1,4 +1,4 @@
-"""Tracks the descriptors and the working directory of each recorded process.
+"""The descriptors and the working directory of each recorded process.
 
 Only descriptors that were opened by a path are tracked, because any other is a pipe or a socket.
 Threads share a table of descriptors, a fork copies it, and an exec drops those that are
@@ -21,12 +21,12 @@ from typing import NamedTuple
 from lychgate_conformance.linux.strace import Event, Syscall
 from lychgate_conformance.recorder.outside import KnownFile
 
-MAKERS = frozenset(("clone", "clone3", "fork", "vfork"))
+FORKS = frozenset(("clone", "clone3", "fork", "vfork"))
 
 
 @dataclass(slots=True)
 class Opened:
-    """Represents an open file description."""
+    """An open file description."""
 
     file: KnownFile
     appends: bool
@@ -37,7 +37,7 @@ class Opened:
 
 @dataclass(slots=True)
 class WorkingDirectory:
-    """Holds a working directory and a umask, which threads share together."""
+    """A working directory and a umask, which threads share together."""
 
     directory: str
     umask: int
@@ -45,11 +45,11 @@ class WorkingDirectory:
 
 @dataclass(slots=True)
 class Thread:
-    """Holds what a thread may share with other threads."""
+    """The state that a thread may share with other threads."""
 
     table: dict[int, tuple[Opened, bool]]
-    """These are the descriptors of its process, each with its close-on-exec flag."""
-    place: WorkingDirectory
+    """The descriptors of its process, each with its close-on-exec flag."""
+    cwd: WorkingDirectory
 
 
 class OpenDescriptor(NamedTuple):
@@ -61,26 +61,26 @@ class OpenDescriptor(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Inherited:
-    """Holds what a process had before the recording began."""
+    """The threads, directory and descriptors that a process had before the recording began."""
 
     threads: tuple[int, ...]
-    place: WorkingDirectory
+    cwd: WorkingDirectory
     descriptors: tuple[OpenDescriptor, ...]
 
 
 def inherited_by(pid: int) -> Inherited:
     """Read the threads, directory and descriptors of a process. Raise OSError if it has ended."""
-    found = []
+    descriptors = []
     for number in os.listdir(f"/proc/{pid}/fd"):
         with suppress(FileNotFoundError):  # The descriptor of this very listing is gone.
             path = os.readlink(f"/proc/{pid}/fd/{number}")
             info = _fields(f"/proc/{pid}/fdinfo/{number}")
             if os.path.isfile(path) or os.path.isdir(path):
                 flags, position = int(info["flags"], 8), int(info["pos"])
-                found.append(OpenDescriptor(int(number), path, flags, position))
+                descriptors.append(OpenDescriptor(int(number), path, flags, position))
     threads = tuple(map(int, os.listdir(f"/proc/{pid}/task")))
-    place = WorkingDirectory(os.readlink(f"/proc/{pid}/cwd"), _umask(pid))
-    return Inherited(threads, place, tuple(found))
+    cwd = WorkingDirectory(os.readlink(f"/proc/{pid}/cwd"), _umask(pid))
+    return Inherited(threads, cwd, tuple(descriptors))
 
 
 def _umask(pid: int) -> int:
@@ -88,41 +88,42 @@ def _umask(pid: int) -> int:
 
 
 def _fields(path: str) -> dict[str, str]:
+    """Parse a file in /proc whose lines have the form `name: value`."""
     lines = Path(path).read_text("utf-8", "replace").splitlines()
     return {name: value for name, _, value in (line.partition(":") for line in lines)}
 
 
 class Processes:
-    """Holds every thread of a trace."""
+    """Every thread of a trace, by its id."""
 
     def __init__(self, events: Iterable[Event], directory: str) -> None:
-        self._place = WorkingDirectory(directory, _umask(os.getpid()))
+        self._cwd = WorkingDirectory(directory, _umask(os.getpid()))
         self._threads: dict[int, Thread] = {}
-        self._makers: dict[int, Syscall] = {}
+        self._forks: dict[int, Syscall] = {}
         for event in events:
-            if isinstance(event, Syscall) and event.name in MAKERS and event.worked:
+            if isinstance(event, Syscall) and event.name in FORKS and event.worked:
                 if event.result:
-                    self._makers[event.result] = event
+                    self._forks[event.result] = event
 
     def thread(self, pid: int) -> Thread:
         """Return the thread with this id. Create it when it is first asked for."""
-        found = self._threads.get(pid)
-        if found is None:
-            maker = self._makers.get(pid)
-            if maker is None or maker.pid == pid:
-                found = Thread({}, replace(self._place))
+        thread = self._threads.get(pid)
+        if thread is None:
+            fork = self._forks.get(pid)
+            if fork is None or fork.pid == pid:
+                thread = Thread({}, replace(self._cwd))
             else:
-                found = _child(self.thread(maker.pid), " ".join(maker.args))
-            self._threads[pid] = found
-        return found
+                thread = _child(self.thread(fork.pid), " ".join(fork.args))
+            self._threads[pid] = thread
+        return thread
 
     def began_with(self, process: Inherited) -> Thread:
         """Return the one `Thread` that stands for all threads of a process that already ran."""
-        thread = Thread({}, replace(process.place))
+        thread = Thread({}, replace(process.cwd))
         self._threads |= dict.fromkeys(process.threads, thread)
         return thread
 
-    def made(self, call: Syscall) -> None:
+    def forked(self, call: Syscall) -> None:
         """Create the child of a fork or clone now, so that it gets the present descriptors."""
         if call.result:
             self.thread(call.result)
@@ -130,16 +131,19 @@ class Processes:
     def executed(self, pid: int) -> None:
         """Apply an exec, which closes the descriptors that are close-on-exec."""
         thread = self.thread(pid)
-        kept = {fd: it for fd, it in thread.table.items() if not it[1]}
-        self._threads[pid] = Thread(kept, replace(thread.place))
+        kept: dict[int, tuple[Opened, bool]] = {
+            fd: (opened, cloexec) for fd, (opened, cloexec) in thread.table.items() if not cloexec
+        }
+        self._threads[pid] = Thread(kept, replace(thread.cwd))
 
     def gone(self, pid: int) -> None:
         self._threads.pop(pid, None)
 
 
 def _child(parent: Thread, flags: str) -> Thread:
-    shares_files, shares_place = "CLONE_FILES" in flags, "CLONE_FS" in flags
+    """Return the state of a new thread, which the clone flags share with its parent or copy."""
+    shares_files, shares_cwd = "CLONE_FILES" in flags, "CLONE_FS" in flags
     return Thread(
         parent.table if shares_files else dict(parent.table),
-        parent.place if shares_place else replace(parent.place),
+        parent.cwd if shares_cwd else replace(parent.cwd),
     )

@@ -1,4 +1,4 @@
-"""Tracks files outside the recorded directory, because the program may copy or move them in.
+"""The files outside the recorded directory, which the program may copy or move in.
 
 What the program has written there is known from its calls. Any other file is read from the real
 disk after the run. That is right only if nobody has changed the file since. `OutsideFiles.finish`
@@ -30,20 +30,21 @@ _BYTES_MAX = 256 << 20
 
 @dataclass(slots=True, eq=False)
 class KnownFile:
-    """Describes the file that a descriptor or an outside path leads to."""
+    """The file that a descriptor or an outside path leads to."""
 
     inode: int | None = None
-    """This is the file's number on the recorded disk. If it is set, no other field counts."""
+    """The file's number on the recorded disk. If it is set, no other field counts."""
     kind: OpKind = OpKind.FILE
     data: bytearray | None = None
-    """This holds the bytes of a file or the target of a link, if the program has made all of it."""
+    """The bytes of a file or the target of a link, if the program has made all of it."""
     durable: int = 0
-    """This is the number of bytes at the beginning that are synced."""
+    """The number of bytes at the beginning that are synced."""
     mode: int = 0o600
     is_changed: bool = False
     is_dirty: bool = False
 
     def write(self, offset: int, data: bytes) -> None:
+        """Note an unsynced write. Keep its bytes only if the whole content is known and small."""
         if offset + len(data) > _BYTES_MAX:
             self.data = None
         if self.data is not None:
@@ -64,7 +65,7 @@ class KnownFile:
 
 
 class OutsideFiles:
-    """Holds the outside paths that the program has created or opened for writing."""
+    """The outside paths that the program has created or opened for writing."""
 
     def __init__(self, disk: Recorder) -> None:
         self._disk = disk
@@ -73,25 +74,29 @@ class OutsideFiles:
         self._read_already: dict[int, str] = {}
 
     def add(self, path: str, file: KnownFile) -> KnownFile:
+        """Track a file at a path, note that its directory is unsynced, and return the file."""
         self.files[path] = file
         if (directory := self.files.get(os.path.dirname(path))) is not None:
             directory.is_dirty = True
         return file
 
     def rename(self, old: str, new: str) -> None:
+        """Move a tracked path and everything below it."""
         moved = {path: self.files.pop(path) for path in self._at_or_below(old)}
         self.files |= {new + path[len(old) :]: file for path, file in moved.items()}
         self.add(new, moved.get(old, KnownFile())).is_changed = True
 
     def forget(self, path: str) -> None:
-        for it in self._at_or_below(path):
-            del self.files[it]
+        for tracked in self._at_or_below(path):
+            del self.files[tracked]
 
     def _at_or_below(self, path: str) -> list[str]:
         known = self.files.get(path)
         if known is not None and known.kind is not OpKind.DIR:
             return [path]
-        return [it for it in self.files if it == path or it.startswith(f"{path}/")]
+        return [
+            tracked for tracked in self.files if tracked == path or tracked.startswith(f"{path}/")
+        ]
 
     def changed(self) -> list[str]:
         """Return the files that the program has changed and left behind on a real disk."""
@@ -123,7 +128,7 @@ class OutsideFiles:
         if file is not None and file.inode is not None:
             return file.inode
         if file is None or file.data is None:
-            if any(self.files[it].is_dirty for it in self._at_or_below(path)):
+            if any(self.files[tracked].is_dirty for tracked in self._at_or_below(path)):
                 raise RecordingError(
                     f"{path} was changed and then moved in, so its earlier content is unknown"
                 )
@@ -135,6 +140,7 @@ class OutsideFiles:
         return inode
 
     def _from_calls(self, file: KnownFile, path: str) -> int:
+        """Copy a file or a tree that the program has made to the disk, and return its inode."""
         disk, data = self._disk, bytes(file.data or b"")
         node = self._new_node(file.kind, path, file.mode)
         if file.kind is OpKind.LINK:
@@ -143,7 +149,7 @@ class OutsideFiles:
             _fill(node, data[: file.durable])
             disk.write(node.number, file.durable, data[file.durable :])
         else:
-            for child in [it for it in self.files if os.path.dirname(it) == path]:
+            for child in [tracked for tracked in self.files if os.path.dirname(tracked) == path]:
                 inode = self.bring_in(self.files[child], child, child)
                 disk.link(node.number, os.path.basename(child), inode)
             if not file.is_dirty:
@@ -151,6 +157,10 @@ class OutsideFiles:
         return node.number
 
     def _from_real_disk(self, real: str, path: str) -> int:
+        """Copy the file or the tree at `real` to the disk as durable, and return its inode.
+
+        `path` is where it came from. If `real` no longer exists, `finish` reads the file later.
+        """
         if not os.path.lexists(real):
             node = self._new_node(OpKind.FILE, path, 0o600)
             self._read_later[node.number] = path
@@ -177,7 +187,7 @@ class OutsideFiles:
         self._disk.set_mode(node.number, mode)
         return node
 
-    def finish(self, world: str) -> None:
+    def finish(self, root: str) -> None:
         """Read the files that were renamed again after they were moved in.
 
         Raise RecordingError if the program has changed or removed a file whose content we could
@@ -190,7 +200,7 @@ class OutsideFiles:
         changed |= {entry_of(op)[0] for op in self._disk.log if isinstance(op, EntryOp)}
         paths = {inode: path for path, inode in inodes_of(self._disk).items()}
         for inode, source in unknown.items():
-            real = f"{world}/{paths.get(inode, '')}"
+            real = f"{root}/{paths.get(inode, '')}"
             if inode in changed or (inode in self._read_later and not os.path.isfile(real)):
                 raise RecordingError(
                     f"{source} was moved in and then changed, so its earlier content is unknown"
@@ -201,5 +211,6 @@ class OutsideFiles:
 
 
 def _fill(node: Node, data: bytes) -> None:
+    """Give an inode content that is durable from the start."""
     node.data[:] = node.base_raw = data
     node.base_size = len(data)

@@ -1,4 +1,4 @@
-"""Refuses files that are large but mostly unwritten, such as preallocated logs."""
+"""The limit on files that are large but mostly unwritten, such as preallocated logs."""
 
 from __future__ import annotations
 
