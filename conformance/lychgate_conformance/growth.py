@@ -7,6 +7,9 @@ call repeats the workload up to that call, has the call as its middle part, and 
 
 Every fault repeats the whole growth, so the work has limits. They apply to a *cost* in seconds,
 which is computed from counts and not measured, so that a slow machine tests as much as a fast one.
+
+A copy of a grown store's files would be faster. But many stores count bytes or calls in memory, so
+the copy would not be about to compact, and it would make every earlier write durable.
 """
 
 from __future__ import annotations

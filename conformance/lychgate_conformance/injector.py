@@ -6,6 +6,9 @@ makes a call short.
 
 The gate does only what Linux does. A read or a write ends early only between two pages, and a
 connection that loses a message is really closed.
+
+strace could inject errors too, but it counts the calls of each thread separately, and SIGSTOP would
+act too late for a pause.
 """
 
 from __future__ import annotations

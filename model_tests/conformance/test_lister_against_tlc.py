@@ -4,6 +4,8 @@ The models of our stores hold on FileSystem.tla, and users get their verdicts fr
 test is the link between the two. For every short program on two names, TLC computes the files that
 a power cut may leave, and the lister must stay within them. A power cut is also one of the calls,
 so what the first one hides beyond the end of a file may show after the second (D29).
+
+The test does not ask for equality, because a model that holds on a weaker file system says more.
 """
 
 from __future__ import annotations

@@ -9,6 +9,9 @@ it. The history is rejected when a task has no guess left.
 The judge does not check the order of tasks or how soon they run, and compares attempts modulo
 the `Modulus` of the model. If the disk may have kept a task twice, the judge only checks that the
 task is not lost and does not run early.
+
+The graph is that of one task because no state graph contains a whole history, and starting TLC for
+each history would be too slow for Hypothesis to shrink one.
 """
 
 from __future__ import annotations

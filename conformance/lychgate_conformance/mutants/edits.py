@@ -3,6 +3,9 @@
 The old text of an edit must occur exactly once, with any white space. The new text replaces it, and
 is indented like the line in which the old text begins. An edit that no longer fits is an error,
 because its mutant would otherwise be tested without its bug.
+
+The functions get their new code in place, because an edited copy of a module would not reach the
+code that has imported the original.
 """
 
 from __future__ import annotations

@@ -160,7 +160,7 @@ def _omissions(reports: Reports, left_out: str) -> Iterator[str]:
             )
     for guarantee in reports.suite["guarantees"] if reports.suite else ():
         if guarantee["left_out"]:
-            faults = counted(guarantee["left_out"], "interruption")
+            faults = counted(guarantee["left_out"], "fault")
             yield f"For `{guarantee['kind']}`, the suite took a sample, and left out {faults}."
 
 
