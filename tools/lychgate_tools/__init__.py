@@ -1,10 +1,14 @@
-"""The `lychgate` command checks the specification, tests backends, teaches and helps operators.
+"""The `lychgate` command, which checks models, tests backends, teaches and helps operators.
 
-    cli, ui      find the command that was asked for, and print for people
-    check/       is for people who run and change models; tlc/ runs TLC
-    conform/, crash   are for authors of backends, and of any program that writes files
-    page/, play/ show crashes to people, with the help of simulator/ and litmus/
-    operate/     is for operators of a store
+    cli, command_line    find and run the subcommand that was asked for
+    options, ui          parse options, and print for people
+    tlc/                 finds the models, runs TLC and reads its output
+    page/                draws counterexamples and lessons; it imports tlc/
+    check/               checks the models; it imports both
+    conform/, crash      test a backend, or any program that writes files
+    sql_server           starts the database servers that such tests need
+    simulator/, litmus/  simulate a machine that can crash, and run short programs on its disk
+    operate/             has the commands for operators of a store
 
 The engine and the conformance suite import nothing from here.
 """

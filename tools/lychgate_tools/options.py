@@ -1,4 +1,4 @@
-"""These functions parse options, so that all commands read a duration, size or count alike."""
+"""Parsers of options, so that all commands read a duration, a size or a count alike."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ _SECONDS_IN = {None: 1, "s": 1, "m": 60, "h": 3600}
 
 def duration_or_zero(text: str) -> float:
     """Return the seconds of a duration such as `90`, `90s`, `15m` or `2h`."""
-    found = re.fullmatch(r"(\d+(?:\.\d+)?(?:e[-+]?\d\d?)?)\s*([smh])?", text)
-    if found is None:
+    match = re.fullmatch(r"(\d+(?:\.\d+)?(?:e[-+]?\d\d?)?)\s*([smh])?", text)
+    if match is None:
         raise argparse.ArgumentTypeError(f"{text!r} is not a duration such as 90s, 15m or 2h")
-    return float(found[1]) * _SECONDS_IN[found[2]]
+    return float(match[1]) * _SECONDS_IN[match[2]]
 
 
 def duration(text: str) -> float:

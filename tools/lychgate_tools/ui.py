@@ -1,4 +1,4 @@
-"""All commands share these exit codes, errors, progress lines, tables and colours.
+"""The exit codes, errors, progress lines, tables and colours that all commands share.
 
 A mistake of the user or a problem of the machine raises `UserError`, which becomes one line on
 stderr that says what to do. So a traceback always means a bug in this program.
@@ -26,11 +26,11 @@ from typing import TextIO, TypeAlias, TypeVar
 T = TypeVar("T")
 
 Subparsers: TypeAlias = "argparse._SubParsersAction[argparse.ArgumentParser]"
-"""This is the type of a parser's subcommands, for which argparse has no public name."""
+"""The type of a parser's subcommands, for which argparse has no public name."""
 
 
 class ExitCode(IntEnum):
-    """Every subcommand ends with one of these codes."""
+    """The exit codes of every subcommand."""
 
     OK = 0  # Every check passed.
     FAILED = 1  # A check failed.
@@ -52,9 +52,13 @@ class UserError(Exception):
 def nearest(name: str, known: Iterable[str]) -> str:
     """Return a suggestion such as `; did you mean X?`, or nothing if no known name is close."""
     names = sorted(known)
-    longer = [it for it in names if it.startswith(name)]
-    found = longer if 1 <= len(longer) <= 3 else difflib.get_close_matches(name, names, 1, 0.5)
-    return f"; did you mean {' or '.join(found)}?" if found else ""
+    completions = [candidate for candidate in names if candidate.startswith(name)]
+    suggestions = (
+        completions
+        if 1 <= len(completions) <= 3
+        else difflib.get_close_matches(name, names, 1, 0.5)
+    )
+    return f"; did you mean {' or '.join(suggestions)}?" if suggestions else ""
 
 
 def unknown(kind: str, name: str, known: Iterable[str]) -> UserError:
@@ -159,16 +163,21 @@ def table(headers: Sequence[str], rows: Iterable[Sequence[object]], columns: int
     cells = [[_cell(value) for value in row] for row in rows]
     assert all(len(row) == len(headers) for row in cells), "a row needs one cell per header"
     limit = columns or width()
-    widths = [max(len(row[i]) for row in [list(headers), *cells]) for i in range(len(headers))]
+    widths = [
+        max(len(row[column]) for row in [list(headers), *cells]) for column in range(len(headers))
+    ]
     if sum(widths) + 2 * (len(widths) - 1) > limit:
         blocks = [_block(headers, row, limit) for row in cells]
         return "\n".join(blocks)
-    right = [bool(cells) and all(_is_number(row[i]) for row in cells) for i in range(len(headers))]
+    numeric_columns = [
+        bool(cells) and all(_is_number(row[column]) for row in cells)
+        for column in range(len(headers))
+    ]
     lines = [list(headers), ["-" * size for size in widths], *cells]
     return "\n".join(
         "  ".join(
-            text.rjust(size) if flush else text.ljust(size)
-            for text, size, flush in zip(line, widths, right, strict=True)
+            text.rjust(size) if is_numeric else text.ljust(size)
+            for text, size, is_numeric in zip(line, widths, numeric_columns, strict=True)
         ).rstrip()
         for line in lines
     )
@@ -187,6 +196,7 @@ def _is_number(text: str) -> bool:
 
 
 def _block(headers: Sequence[str], row: Sequence[str], limit: int) -> str:
+    """Return a row as a heading and `header: value` lines, wrapped to `limit` columns."""
     lines = wrapped(row[0], columns=limit)
     for head, text in zip(headers[1:], row[1:], strict=True):
         if text not in ("", "-"):
@@ -219,8 +229,8 @@ class Progress:
         self._tty = self._out.isatty()
         self._start = time.monotonic()
         self._last = 0.0
-        self._shown = 0
-        self._guard = threading.RLock()
+        self._shown_length = 0
+        self._lock = threading.RLock()
 
     def __enter__(self) -> Progress:
         return self
@@ -234,9 +244,9 @@ class Progress:
         If the units differ in length, `share` (0 to 1) says how much of the whole time is over.
         """
         now = time.monotonic()
-        with self._guard:
-            every = self._TTY_EVERY_S if self._tty else self._PLAIN_EVERY_S
-            if now - self._start < self._QUIET_S or (self._last and now - self._last < every):
+        with self._lock:
+            interval_s = self._TTY_EVERY_S if self._tty else self._PLAIN_EVERY_S
+            if now - self._start < self._QUIET_S or (self._last and now - self._last < interval_s):
                 return
             self._last = now
             self._show(self.line(done, now - self._start, note, share))
@@ -263,25 +273,25 @@ class Progress:
 
     def message(self, text: str) -> None:
         """Print a line that the progress line will not overwrite."""
-        with self._guard:
+        with self._lock:
             self.clear()
             print(text, file=self._out, flush=True)
 
     def clear(self) -> None:
         """Erase the line before something is written to stdout. The next update shows it again."""
-        with self._guard:
-            if self._shown:
-                print("\r" + " " * self._shown, end="\r", file=self._out, flush=True)
-                self._shown = 0
+        with self._lock:
+            if self._shown_length:
+                print("\r" + " " * self._shown_length, end="\r", file=self._out, flush=True)
+                self._shown_length = 0
 
     def _show(self, text: str) -> None:
         if not self._tty:
             print(text, file=self._out, flush=True)
             return
         text = text[: max(10, shutil.get_terminal_size().columns - 1)]
-        self._out.write("\r" + text.ljust(self._shown))
+        self._out.write("\r" + text.ljust(self._shown_length))
         self._out.flush()
-        self._shown = len(text)
+        self._shown_length = len(text)
 
 
 def seconds(value: float) -> str:

@@ -1,1 +1,1 @@
-"""Authors of a backend run the conformance suite here."""
+"""The command line of the conformance suite."""

@@ -1,4 +1,4 @@
-"""A litmus program is a short list of file operations that shows one fact about crashes.
+"""Litmus programs: short lists of file operations, each of which shows one fact about crashes.
 
 program    parses such a list, and runs it on a simulated disk
 programs   reads the programs that the lessons and the maintainers' measurements share

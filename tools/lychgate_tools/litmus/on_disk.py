@@ -1,4 +1,4 @@
-"""Runs the steps of a litmus program with real system calls."""
+"""The steps of a litmus program as real system calls."""
 
 from __future__ import annotations
 
@@ -45,6 +45,7 @@ class RealDirectory:
             {"mkdir": os.mkdir, "rmdir": os.rmdir, "unlink": os.unlink}[verb](path)
 
     def _descriptor(self, path: Path) -> int:
+        """Return the descriptor of the file at `path`. Each inode is opened only once."""
         inode = os.stat(path).st_ino
         if inode not in self._open:
             self._open[inode] = os.open(path, os.O_RDWR | os.O_CLOEXEC)
@@ -61,6 +62,7 @@ class RealDirectory:
 
 
 def on_directory(path: Path, call: Callable[[int], None]) -> None:
+    """Open a directory, pass its descriptor to `call`, and close it."""
     fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         call(fd)

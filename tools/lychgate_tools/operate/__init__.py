@@ -1,1 +1,1 @@
-"""These commands let an operator look into a store and handle its dead tasks."""
+"""The commands with which an operator looks into a store and handles its dead tasks."""

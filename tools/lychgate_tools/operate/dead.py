@@ -1,4 +1,4 @@
-"""`lychgate dead ACTION STORE` lists, shows, retries and removes dead tasks while workers run.
+"""The command `lychgate dead ACTION STORE`, which handles dead tasks while workers run.
 
 STORE is the directory of a `Disk`, or the URL of an `Sql`. The command makes the same public calls
 that a program would make, and so has their guarantees. It runs no task, and adopts no log.
@@ -86,8 +86,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    ways = sum(map(bool, (args.ids, args.classes or args.errors, args.all)))
-    if args.action in ("retry", "remove") and ways != 1:
+    selector_count = sum(map(bool, (args.ids, args.classes or args.errors, args.all)))
+    if args.action in ("retry", "remove") and selector_count != 1:
         hint = f"see lychgate dead {args.action} --help"
         raise UserError(f"choose tasks by ids, by filters or with --all ({hint})", ExitCode.USAGE)
     action = {"list": _list, "show": _show, "retry": _retry, "remove": _remove}[args.action]
@@ -98,18 +98,21 @@ def run(args: argparse.Namespace) -> int:
             _report_damage(store, args)
         ids = {dead.task_id for dead in chosen}
         if args.action in ("retry", "remove") and len(chosen) > len(ids):
-            _say(f"These {len(ids)} ids had {len(chosen)} records, which were all chosen.")
+            _print_remark(f"These {len(ids)} ids had {len(chosen)} records, which were all chosen.")
     except ConfigError as error:
         raise UserError(str(error), ExitCode.USAGE) from error
     except LychgateError as error:
         raise UserError(str(error), ExitCode.FAULT) from error
     for task_id in sorted(set(args.ids) - ids):
-        _say(f"No dead task has the id {plain(task_id)}; `lychgate dead list` shows the ids.")
+        _print_remark(
+            f"No dead task has the id {plain(task_id)}; `lychgate dead list` shows the ids."
+        )
         code = ExitCode.FAILED
     return code
 
 
 def _open(args: argparse.Namespace) -> Disk | Sql:
+    """Open the store that the command line names, without ever creating one."""
     codec = JsonCodec() if args.app is None else _load_codec(args.app)
     if is_database(args.store, args.prefix):
         return Sql(args.store, pool_size=1, codec=codec)
@@ -139,6 +142,7 @@ def _chosen(store: Disk | Sql, args: argparse.Namespace) -> list[DeadTask]:
     """Return all records of each chosen id, because a store removes all records of an id."""
 
     def matches(name: str, patterns: list[str]) -> bool:
+        """Return True if there is no pattern, or one matches. Only * and ? are wildcards."""
         without_sets = [pattern.replace("[", "[[]") for pattern in patterns]
         return not patterns or any(fnmatchcase(name, pattern) for pattern in without_sets)
 
@@ -160,9 +164,9 @@ def _list(store: Disk | Sql, chosen: list[DeadTask], args: argparse.Namespace) -
     elif shown:
         print(table(("id", "died at", "class", "attempts", "error"), map(_as_row, shown)))
     if len(chosen) > len(shown):
-        _say("There are more dead tasks. To see them, raise --limit.")
+        _print_remark("There are more dead tasks. To see them, raise --limit.")
     elif not chosen:
-        _say("No dead tasks were found.")
+        _print_remark("No dead tasks were found.")
     return ExitCode.OK
 
 
@@ -173,6 +177,8 @@ def _show(store: Disk | Sql, chosen: list[DeadTask], args: argparse.Namespace) -
 
 
 def _retry(store: Disk | Sql, chosen: list[DeadTask], args: argparse.Namespace) -> ExitCode:
+    """Enqueue the chosen dead tasks again, and fail if any of them stays dead."""
+
     def with_progress() -> Iterator[DeadTask]:
         for number, dead in enumerate(chosen):
             progress.update(number)
@@ -186,8 +192,10 @@ def _retry(store: Disk | Sql, chosen: list[DeadTask], args: argparse.Namespace) 
             print(json.dumps({"task_id": task_id, "new_id": new_ids.get(task_id)}))
         if task_id not in new_ids and isinstance(dead.context, Undecodable):
             codec = plain(dead.context.codec)
-            _say(f"{plain(task_id)} needs the codec {codec}; name it with --app MODULE:CODEC.")
-    _say(f"requeued: {len(new_ids)} of {len(by_id)}")
+            _print_remark(
+                f"{plain(task_id)} needs the codec {codec}; name it with --app MODULE:CODEC."
+            )
+    _print_remark(f"requeued: {len(new_ids)} of {len(by_id)}")
     return ExitCode.OK if len(new_ids) == len(by_id) else ExitCode.FAILED
 
 
@@ -203,11 +211,16 @@ def _remove(store: Disk | Sql, chosen: list[DeadTask], args: argparse.Namespace)
 
 
 def _report_damage(store: Disk | Sql, args: argparse.Namespace) -> None:
+    """Warn if the store has skipped or dropped lines of its dead-letter file."""
     counters = store.stats()
     if dropped := counters.get("dead_lines_dropped"):
-        _say(f"The removal has also dropped {counted(dropped, 'damaged line')} from the file.")
+        _print_remark(
+            f"The removal has also dropped {counted(dropped, 'damaged line')} from the file."
+        )
     elif counters.get("dead_lines_skipped"):
-        _say("Some lines were skipped, because they are damaged or foreign. To see them, run:")
+        _print_remark(
+            "Some lines were skipped, because they are damaged or foreign. To see them, run:"
+        )
         # The command is not wrapped, so that the operator can copy it.
         print(f"lychgate inspect {shlex.quote(_dead_file(args))}", file=sys.stderr)
 
@@ -220,10 +233,10 @@ def _load_codec(spec: str) -> Codec:
     try:
         members = vars(importlib.import_module(module))
     except Exception as error:  # The user's module may raise anything.
-        what = f"{type(error).__name__}: {error}".splitlines()[0]
+        reason = f"{type(error).__name__}: {error}".splitlines()[0]
         hint = "run the command where your program can import it, or set PYTHONPATH"
-        raise UserError(f"cannot load {module}: {what}; {hint}", ExitCode.USAGE) from error
-    codecs = [it for key, it in members.items() if name in ("", key) and _is_codec(it)]
+        raise UserError(f"cannot load {module}: {reason}; {hint}", ExitCode.USAGE) from error
+    codecs = [member for key, member in members.items() if name in ("", key) and _is_codec(member)]
     if name and not codecs:
         hint = "name an object that has `name`, `dumps` and `loads`"
         raise UserError(f"{spec} is not a codec; {hint}", ExitCode.USAGE)
@@ -283,5 +296,5 @@ def _time(seconds: float) -> str:
         return repr(seconds)
 
 
-def _say(text: str) -> None:
+def _print_remark(text: str) -> None:
     print("\n".join(wrapped(text, stream=sys.stderr)), file=sys.stderr)

@@ -1,4 +1,4 @@
-"""`lychgate depth STORE` prints how many tasks wait in a store, and for how long (U17).
+"""The command `lychgate depth STORE`, which prints how many tasks wait, and for how long (U17).
 
 It starts no worker and writes nothing, so it is safe while other processes enqueue and run tasks.
 If it cannot read or understand a file, the count may be too low, so it warns and exits with 1.
@@ -43,20 +43,20 @@ def run(args: argparse.Namespace) -> int:
     try:
         if is_database(args.store, args.prefix):
             with Sql(args.store, pool_size=1) as backend:
-                found = backend.depth()
+                depth = backend.depth()
         else:
             require_directory(args.store)
-            found = _depth_on_disk(args.store, args.prefix, stats)
+            depth = _depth_on_disk(args.store, args.prefix, stats)
     except ConfigError as error:
         raise UserError(str(error), ExitCode.USAGE) from error
     except LychgateError as error:
         raise UserError(str(error)) from error
-    is_late = args.late is not None and (found.oldest_s or 0.0) > args.late
+    is_late = args.late is not None and (depth.oldest_s or 0.0) > args.late
     if args.json:
-        print_json({**found._asdict(), "late": is_late})
+        print_json({**depth._asdict(), "late": is_late})
     else:
-        age = "" if found.oldest_s is None else f", the oldest for {found.oldest_s:,.1f} s"
-        print(f"waiting: {found.waiting:,}\ndue: {found.due:,}{age}")
+        age = "" if depth.oldest_s is None else f", the oldest for {depth.oldest_s:,.1f} s"
+        print(f"waiting: {depth.waiting:,}\ndue: {depth.due:,}{age}")
     is_incomplete = bool(stats.snapshot())  # A read changes a counter only when it skips a file.
     return ExitCode.FAILED if is_late or is_incomplete else ExitCode.OK
 
@@ -66,8 +66,8 @@ def _depth_on_disk(path: str, prefix: str, stats: Stats) -> Depth:
     fs = OsFs()
     directory, prefix = fs.resolve(path), check_prefix(prefix)
     with Reporting("listing the directory", directory):
-        for other in check_names(fs, directory, prefix):
-            stats.report("foreign_files", not_understood(other))
+        for foreign_file in check_names(fs, directory, prefix):
+            stats.report("foreign_files", not_understood(foreign_file))
         matches = [re.fullmatch(TASK_FILE, name) for name in fs.list_dir(directory)]
     prefixes = sorted({match[1] for match in matches if match})
     if prefix not in prefixes:

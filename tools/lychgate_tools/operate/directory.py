@@ -1,4 +1,4 @@
-"""Checks the store that an operator names on the command line."""
+"""Checks of the store that an operator names on the command line."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`lychgate inspect FILE` explains any file of the disk backend or the delivery queue.
+"""The command `lychgate inspect FILE`, for any file of the disk backend or the delivery queue.
 
 The name of a file says what kind it is. For a renamed file, the user gives the original name with
 `--as NAME`, or the command guesses the kind from the first bytes. A segment of the delivery queue
@@ -56,7 +56,7 @@ _CHUNK_BYTES = 1024 * 1024
 
 @dataclass(frozen=True)
 class Row:
-    """Holds one part of a file. `ok` is False if the part is damaged or foreign."""
+    """One part of a file. `ok` is False if the part is damaged or foreign."""
 
     offset: int
     size: int
@@ -114,20 +114,20 @@ def explain(path: Path, name: str) -> tuple[str, list[Row]]:
 
 def kind_of(name: str, start: bytes) -> str:
     """Recognise the kind of a file by its name, or else by its first bytes."""
-    plain = name.removesuffix(".tmp")
-    if parse_segment_name(plain) is not None:
+    final_name = name.removesuffix(".tmp")
+    if parse_segment_name(final_name) is not None:
         return "segment"
     known = {MANIFEST: "manifest", FORMAT: "format marker", LOCK: "lock file"}
-    if plain in known:
-        return known[plain]
-    if plain.endswith("dead_tasks-0"):
+    if final_name in known:
+        return known[final_name]
+    if final_name.endswith("dead_tasks-0"):
         return "dead tasks"
-    if plain.endswith("dead_tasks.lock"):
+    if final_name.endswith("dead_tasks.lock"):
         return "lock file"
-    if _WAL.fullmatch(plain):
+    if _WAL.fullmatch(final_name):
         return "WAL"
     for kind, pattern in _FOREIGN.items():
-        if pattern.fullmatch(plain):
+        if pattern.fullmatch(final_name):
             return kind
     if start.startswith(MAGIC):
         return "segment"
@@ -150,63 +150,77 @@ def shown(data: bytes) -> str:
 # --- the delivery queue -----------------------------------------------------------------------
 
 
-def _segment(data: bytes, place: tuple[int, int] | None) -> Iterator[Row]:
-    if place is None:
+def _segment(data: bytes, segment_id: tuple[int, int] | None) -> Iterator[Row]:
+    """Yield a row for each record of a log segment, and for each damaged range between them.
+
+    `segment_id` is the generation and the number in the file's name, if the name has them.
+    """
+    if segment_id is None:
         detail = "its checksums depend on its original name; give --as NAME"
         yield Row(0, len(data), "segment", detail, False)
         return
-    at, event = 0, 0
-    while at < len(data):
-        found = decode(data, at, Place(*place, at))
-        if isinstance(found, Record):
-            gap = bool(event) and found.event != event + 1
-            detail = _record(found) + (f"; event {event + 1} is missing" if gap else "")
-            yield Row(at, found.size, found.kind.name.lower(), detail, not gap)
-            at, event = at + found.size, found.event
+    offset, previous_event = 0, 0
+    while offset < len(data):
+        decoded = decode(data, offset, Place(*segment_id, offset))
+        if isinstance(decoded, Record):
+            has_gap = bool(previous_event) and decoded.event != previous_event + 1
+            detail = _record(decoded) + (
+                f"; event {previous_event + 1} is missing" if has_gap else ""
+            )
+            yield Row(offset, decoded.size, decoded.kind.name.lower(), detail, not has_gap)
+            offset, previous_event = offset + decoded.size, decoded.event
             continue
-        next_record = later(data, at, *place)
+        next_record = later(data, offset, *segment_id)
         end = len(data) if next_record is None else next_record
-        yield Row(at, end - at, "bad record", _bad(found, next_record), False)
-        at, event = end, 0
+        yield Row(offset, end - offset, "bad record", _bad(decoded, next_record), False)
+        offset, previous_event = end, 0
     if not data:
         yield Row(0, 0, "empty", "the segment was created, but has no record yet")
 
 
-def _bad(found: Bad, next_record: int | None) -> str:
+def _bad(damage: Bad, next_record: int | None) -> str:
+    """Explain a bad record. `next_record` is the offset of the next valid one, if there is one."""
     if next_record is not None:
-        return f"{found.what}; a crash cannot cause this, because a record follows at {next_record}"
-    if found.foreign:
-        return found.what
-    return f"{found.what}; if this is the last segment, the record is torn and recovery removes it"
+        return (
+            f"{damage.what}; a crash cannot cause this, because a record follows at {next_record}"
+        )
+    if damage.foreign:
+        return damage.what
+    return f"{damage.what}; if this is the last segment, the record is torn and recovery removes it"
 
 
 def _record(record: Record) -> str:
-    where = f"item {record.sequence}, event {record.event}"
+    """Describe a valid record of the delivery queue in one line."""
+    prefix = f"item {record.sequence}, event {record.event}"
     if record.kind is Kind.ITEM:
         item = parse_item(record.body)
         if item is None:
-            return f"{where}, its body could not be parsed"
+            return f"{prefix}, its body could not be parsed"
         reason = f", reason {shown(item.reason)}" if item.reason else ""
         return (
-            f"{where}, {item.state.name.lower()}, attempts {item.attempts}, until {item.until_ms} "
+            f"{prefix}, {item.state.name.lower()}, attempts {item.attempts}, until {item.until_ms} "
             f"ms{reason}, {len(item.payload)}-byte payload: {shown(item.payload)}"
         )
     if record.kind is Kind.CLAIM and (claim := parse_claim(record.body)) is not None:
-        return f"{where}, attempt {claim[0]}, until {claim[1]} ms ({claim[2]} ms)"
+        return f"{prefix}, attempt {claim[0]}, until {claim[1]} ms ({claim[2]} ms)"
     if record.kind is Kind.RETRY and (retry := parse_retry(record.body)) is not None:
-        return f"{where}, not before {retry[0]} ms ({retry[1]} ms)"
+        return f"{prefix}, not before {retry[0]} ms ({retry[1]} ms)"
     if record.kind is Kind.QUARANTINE:
-        return f"{where}, reason {shown(record.body)}"
-    return where
+        return f"{prefix}, reason {shown(record.body)}"
+    return prefix
 
 
 def _manifest(data: bytes) -> Row:
-    found = parse_manifest(data)
-    if isinstance(found, str):
-        return Row(0, len(data), "bad manifest", f"{found}: {shown(data)}", False)
-    end = f"at least to byte {found.offset} of segment {found.segment}" if found.segment else ""
+    manifest = parse_manifest(data)
+    if isinstance(manifest, str):
+        return Row(0, len(data), "bad manifest", f"{manifest}: {shown(data)}", False)
+    end = (
+        f"at least to byte {manifest.offset} of segment {manifest.segment}"
+        if manifest.segment
+        else ""
+    )
     log = f"its log goes {end}" if end else "its log may be empty"
-    detail = f"generation {found.generation}, {log}, the highest item number is {found.high}"
+    detail = f"generation {manifest.generation}, {log}, the highest item number is {manifest.high}"
     return Row(0, len(data), "manifest", detail)
 
 
@@ -214,22 +228,24 @@ def _manifest(data: bytes) -> Row:
 
 
 def _dirty_flag(data: bytes) -> Row:
+    """Describe the content of a lock file, which says whether the last change was finished."""
     text = data.decode("latin-1").strip()
     if text.startswith("clean ") and len(data) == len(DIRTY_FLAG):
         return Row(0, len(data), "dirty flag", f"clean: the last change ended in boot {text[6:]}")
     known = data in (b"", DIRTY_FLAG, USED_FLAG)
-    what = "dirty: a process is using the files, or the last one did not finish"
-    return Row(0, len(data), "dirty flag", what if known else shown(data), known)
+    detail = "dirty: a process is using the files, or the last one did not finish"
+    return Row(0, len(data), "dirty flag", detail if known else shown(data), known)
 
 
 def _lines(path: Path, kind: str) -> Iterator[Row]:
+    """Yield a row for each line of a write-ahead log or of a dead-letter file."""
     with path.open("rb") as file:
         for offset, length, body, is_torn in lines_of(file):
             if is_torn:
                 detail = _TORN_WAL_LINE if kind == "WAL" else TORN_DEAD_TASK
                 yield Row(offset, length, "torn line", detail, False)
-            elif body is not None and (what := _line(body, kind)) is not None:
-                yield Row(offset, length, *what)
+            elif body is not None and (description := _line(body, kind)) is not None:
+                yield Row(offset, length, *description)
             elif body is not None:
                 yield Row(offset, length, "foreign line", f"{_LEFT_ALONE}: {shown(body)}", False)
             else:
@@ -238,6 +254,7 @@ def _lines(path: Path, kind: str) -> Iterator[Row]:
 
 
 def _line(body: bytes, kind: str) -> tuple[str, str] | None:
+    """Return the type and a description of a line's record, or None if it is not one of ours."""
     if kind == "dead tasks":
         key = record_id(body)
         return None if key is None else ("dead task", f"{shown(key)}: {shown(body)}")

@@ -1,4 +1,4 @@
-"""Reads the lines of a WAL or a dead-letter file with their offsets, to show where damage is."""
+"""The lines of a WAL or a dead-letter file with their offsets, which show where damage is."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ TORN_DEAD_TASK = "it has no newline, because its write has not finished; the nex
 
 
 class Line(NamedTuple):
-    """Holds the offset and length of a line in bytes, and its body if its checksum is right."""
+    """The offset and length of a line in bytes, and its body if its checksum is right."""
 
     offset: int
     length: int

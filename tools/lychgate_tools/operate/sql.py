@@ -1,4 +1,4 @@
-"""`lychgate sql print|apply|status` manages the tables of the SQL backend (Q3).
+"""The command `lychgate sql print|apply|status`, for the tables of the SQL backend (Q3).
 
 The backend never creates or alters tables, so the application's database role needs no right to do
 so. An administrator runs `apply`, or adds the output of `print` to the application's migrations.
@@ -63,41 +63,44 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _print(args: argparse.Namespace, url: str | None) -> int:
+    """Print the statements that create or upgrade the tables, without running them."""
     engine = args.engine or (driver_of(url, os.path.abspath).name if url else "sqlite")
     if not 0 <= args.after_version <= VERSION:
         raise UserError(f"--after-version must be a version from 0 to {VERSION}", ExitCode.USAGE)
-    found = statements(engine, args.after_version)
+    migration = statements(engine, args.after_version)
     if args.json:
         print_json(
-            {"engine": engine, "since": args.after_version, "version": VERSION, "sql": found}
+            {"engine": engine, "since": args.after_version, "version": VERSION, "sql": migration}
         )
     else:
-        print("".join(f"{statement};\n" for statement in found), end="")
+        print("".join(f"{statement};\n" for statement in migration), end="")
     return ExitCode.OK
 
 
 def _apply(args: argparse.Namespace, driver: Driver) -> int:
+    """Create or upgrade the tables, and print what has changed."""
     before, after = apply(driver)
     if args.json:
         print_json({"database": driver.shown, "before": before, "version": after})
     elif before == after:
         print(f"{driver.shown}: the tables already have version {after}, so nothing was changed")
     else:
-        done = f"upgraded from version {before} to" if before else "created with version"
-        print(f"{driver.shown}: the tables were {done} {after}")
+        change = f"upgraded from version {before} to" if before else "created with version"
+        print(f"{driver.shown}: the tables were {change} {after}")
     return ExitCode.OK
 
 
 def _status(args: argparse.Namespace, driver: Driver) -> int:
-    found = status(driver)
+    """Print the version of the tables, and fail unless it is the one that this program needs."""
+    version = status(driver)
     if args.json:
-        print_json({"database": driver.shown, "version": found, "wanted": VERSION})
-    elif found == VERSION:
-        print(f"{driver.shown}: the tables are up to date, with version {found}")
-    elif found > VERSION:
+        print_json({"database": driver.shown, "version": version, "wanted": VERSION})
+    elif version == VERSION:
+        print(f"{driver.shown}: the tables are up to date, with version {version}")
+    elif version > VERSION:
         known = f"this program knows only version {VERSION}"
-        print(f"{driver.shown}: the tables have version {found}, but {known}; upgrade lychgate")
+        print(f"{driver.shown}: the tables have version {version}, but {known}; upgrade lychgate")
     else:
-        what = f"have the old version {found}" if found else "do not exist"
-        print(f"{driver.shown}: the tables {what}; run {apply_command(driver)}")
-    return ExitCode.OK if found == VERSION else ExitCode.FAILED
+        problem = f"have the old version {version}" if version else "do not exist"
+        print(f"{driver.shown}: the tables {problem}; run {apply_command(driver)}")
+    return ExitCode.OK if version == VERSION else ExitCode.FAILED

@@ -1,4 +1,4 @@
-"""Builds the files of one step from the page cache and from the states that a power cut may leave.
+"""The files of one step, from the page cache and from the states that a power cut may leave.
 
 A crash state is good or bad as a whole, but a picture shows each file on its own. So one content of
 a file is marked as bad only if every crash state with that content is bad.
@@ -16,7 +16,7 @@ from lychgate_tools.page.trace import Content, File, Piece, Step, Survivor
 Raw = TypeVar("Raw")
 """The content of a file as its source has it: bytes, or the cells of the specification."""
 _Reader = Callable[[str, Raw], tuple[Piece, ...]]
-"""A reader takes the name and the content of a file, and returns its pieces."""
+"""A function that takes the name and the content of a file, and returns its pieces."""
 
 STATES_MAX = 4_000
 _SURVIVORS_MAX = 8
@@ -49,10 +49,10 @@ def files_of(
             Survivor(_content(name, raw, cached, read), is_bad)
             for raw, is_bad in is_always_bad.items()
         }
-        now = _content(name, cached, cached, read)
-        disk = _shortened(sorted(survivors, key=lambda it: _order(it, now)))
+        in_cache = _content(name, cached, cached, read)
+        disk = _shortened(sorted(survivors, key=lambda survivor: _order(survivor, in_cache)))
         has_more = len(disk) < len(survivors) or (is_sample and len(disk) > 1)
-        files.append(File(name, now, disk, notes.get(name, ""), is_sample=has_more))
+        files.append(File(name, in_cache, disk, notes.get(name, ""), is_sample=has_more))
     if any(file.has_bad_survivor for file in files if file.cache is not None):
         # A temporary file that comes back goes along with the damage, but is not its cause.
         files = [file if file.cache is not None else _without_blame(file) for file in files]
@@ -77,14 +77,17 @@ def _content(name: str, raw: Raw | None, cached: Raw | None, read: _Reader[Raw])
 
 
 def _shortened(survivors: Sequence[Survivor]) -> tuple[Survivor, ...]:
-    """Keep as many as fit a picture, in their order. Prefer the first one and the bad ones."""
-    others = sorted(survivors[1:], key=lambda it: not it.is_bad)
+    """Keep as many post-crash contents as fit a picture. Prefer the first and the bad ones."""
+    others = sorted(survivors[1:], key=lambda survivor: not survivor.is_bad)
     kept = [*survivors[:1], *others][:_SURVIVORS_MAX]
-    return tuple(it for it in survivors if it in kept)
+    return tuple(survivor for survivor in survivors if survivor in kept)
 
 
 def _without_blame(file: File) -> File:
-    return replace(file, disk=tuple(dict.fromkeys(Survivor(it.content) for it in file.disk)))
+    """Return the file with none of its post-crash contents marked as breaking a guarantee."""
+    return replace(
+        file, disk=tuple(dict.fromkeys(Survivor(survivor.content) for survivor in file.disk))
+    )
 
 
 def _order(survivor: Survivor, cache: Content) -> tuple[object, ...]:
@@ -97,7 +100,15 @@ def _order(survivor: Survivor, cache: Content) -> tuple[object, ...]:
 def changed_names(before: Step, after: Step) -> set[str]:
     """Return the names of the files whose contents or notes differ after a step."""
     old, new = (
-        {(it.name, it.cache, it.note, frozenset(one.content for one in it.disk)) for it in files}
+        {
+            (
+                file.name,
+                file.cache,
+                file.note,
+                frozenset(survivor.content for survivor in file.disk),
+            )
+            for file in files
+        }
         for files in (before.files, after.files)
     )
     return {name for name, *_ in old ^ new}
@@ -106,6 +117,6 @@ def changed_names(before: Step, after: Step) -> set[str]:
 def focused(steps: Sequence[Step], names: set[str]) -> tuple[Step, ...]:
     """Hide all files but these."""
     return tuple(
-        replace(step, files=tuple(replace(it, matters=it.name in names) for it in step.files))
+        replace(step, files=tuple(replace(file, matters=file.name in names) for file in step.files))
         for step in steps
     )

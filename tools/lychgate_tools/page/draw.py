@@ -1,4 +1,4 @@
-"""Turns a trace into HTML, or into text for a terminal.
+"""A trace as HTML, or as text for a terminal.
 
 Python renders every step, so a page is complete without scripts and in print. The script only
 hides all steps but one. A page with steppers includes `STYLE` once, and `SCRIPT` once at its end.
@@ -47,17 +47,17 @@ def stepper(trace: Trace, extra: Mapping[int, str] = {}) -> str:
     broken = paragraph("broken", trace.broken, "Broken on purpose.")
     if not _differences(trace):  # No step shows the broken code, so it comes before the steps.
         broken += "".join(map(excerpt, trace.changes))
-    again = ""
+    reproduction = ""
     if trace.command:
         command = f"<code>{frame.text(trace.command)}</code>"
-        again = f'<p class="command">This command shows the trace again: {command}</p>'
+        reproduction = f'<p class="command">This command shows the trace again: {command}</p>'
     return f"""<section class="stepper" aria-label="{frame.text(trace.title)}">
 {broken}{paragraph("verdict", trace.verdict)}
 <ol class="steps">{"".join(buttons)}</ol>
 <div class="controls"><button type="button" data-move="-1">← Previous</button>
 <button type="button" data-move="1">Next →</button>{show_all}</div>
 <div class="panels" aria-live="polite">{"".join(panels)}</div>
-{again}</section>"""
+{reproduction}</section>"""
 
 
 def excerpt(code: Excerpt) -> str:
@@ -92,11 +92,13 @@ def _differences(trace: Trace) -> list[int]:
 
 
 def _first_to_show(trace: Trace) -> int:
+    """Return the index of the first step that differs from the correct run, or else is visible."""
     shown = [index for index, step in enumerate(trace.steps) if step.is_shown]
     return (_differences(trace) or shown or [0])[0]
 
 
 def _classes(step: Step) -> str:
+    """Return the CSS classes of a step."""
     classes = [step.difference.value]
     if step.violation:
         classes.append("violation")
@@ -111,6 +113,7 @@ def _name(step: Step) -> str:
 
 
 def _button(step: Step, number: int | None, is_current: bool) -> str:
+    """Return the HTML of the button that selects a step. A missing step has no number."""
     current = ' aria-current="step"' if is_current else ""
     suffix = " <small>extra</small>" if step.difference is Difference.EXTRA else ""
     suffix += " ✗" if step.violation else ""
@@ -119,16 +122,17 @@ def _button(step: Step, number: int | None, is_current: bool) -> str:
 
 
 def _panel(step: Step, number: int | None, total: int, extra: str) -> str:
-    place = f"Step {number} of {total}" if number else "Missing step"
+    """Return the HTML of one step, with its heading, the picture of its files, and its code."""
+    heading = f"Step {number} of {total}" if number else "Missing step"
     if step.difference is Difference.EXTRA:
-        place += ", which the correct run does not take here"
+        heading += ", which the correct run does not take here"
     pictures = figure(step.files)
     others = [replace(file, matters=True) for file in step.files if not file.matters]
     if others:
         pictures += f"<details><summary>Other files</summary>{figure(others)}</details>"
-    code = "".join(excerpt(one) for one in step.excerpts)
+    code = "".join(excerpt(source) for source in step.excerpts)
     return f"""<div class="panel {_classes(step)}">
-<p class="place"><small>{place}</small> {_name(step)}</p>{extra}
+<p class="place"><small>{heading}</small> {_name(step)}</p>{extra}
 {paragraph("sentence", step.sentence)}{paragraph("violated", step.violation, "✗")}
 <div class="sides"><div class="pictures">{pictures}</div><div class="code">{code}</div></div>
 </div>"""
@@ -145,7 +149,9 @@ def paragraph(kind: str, sentence: str, lead: str = "") -> str:
 def marked_up(sentence: str) -> str:
     """Return a sentence as HTML, with the text between backticks as code."""
     parts = frame.text(sentence).split("`")
-    return "".join(f"<code>{part}</code>" if n % 2 else part for n, part in enumerate(parts))
+    return "".join(
+        f"<code>{part}</code>" if index % 2 else part for index, part in enumerate(parts)
+    )
 
 
 # --- text -------------------------------------------------------------------------------------
@@ -161,19 +167,21 @@ def text(trace: Trace, width: int = 80, full: bool = False) -> str:
         lines += ["", *wrapped(f"Broken on purpose. {trace.broken}", columns=width)]
     for code in trace.changes:
         lines += ["", f"  {code.path}"]
-        lines += [f"  {_SIGNS[kind]} {n:>4} {line}".rstrip() for kind, n, line in lines_of(code)]
+        lines += [
+            f"  {_SIGNS[kind]} {number:>4} {line}".rstrip() for kind, number, line in lines_of(code)
+        ]
     if trace.verdict:
         lines += ["", *wrapped(trace.verdict, columns=width)]
     lines.append("")
-    known: set[File] = set()
+    previous_files: set[File] = set()
     for number, step in zip(trace.numbers(), trace.steps, strict=True):
         if full or step.is_shown:
             files = [file for file in step.files if full or file.matters]
-            gone = sorted({file.name for file in known} - {file.name for file in files})
-            changed = [file for file in files if file not in known]
+            gone = sorted({file.name for file in previous_files} - {file.name for file in files})
+            changed = [file for file in files if file not in previous_files]
             changed += [File(name, None, ()) for name in gone]
             lines += _step_as_text(step, number, changed, width)
-            known = set(files)
+            previous_files = set(files)
     hidden = 0 if full else sum(not (step.is_shown or step.is_missing) for step in trace.steps)
     if hidden:
         steps = "1 step that does" if hidden == 1 else f"{hidden} steps that do"
@@ -184,17 +192,21 @@ def text(trace: Trace, width: int = 80, full: bool = False) -> str:
 
 
 def _step_as_text(step: Step, number: int | None, changed: list[File], width: int) -> list[str]:
-    mark = f"{step.difference.name}: " if step.differs else ""
+    """Return the lines that describe a step, the files that it changed, and any violation."""
+    prefix = f"{step.difference.name}: " if step.differs else ""
     name = f"{step.actor} {step.action}".strip()
-    heading = f"{mark}{name}. {step.sentence}".rstrip()
+    heading = f"{prefix}{name}. {step.sentence}".rstrip()
     lines = wrapped(heading, f"{number or '-':>3}  ", " " * 5, width)
     for file in changed:
         lines += wrapped(file.name_and_note, " " * 7, " " * 7, width)
         lines += wrapped(f"in the cache: {boxed(file.cache)}", " " * 9, " " * 11, width)
         if file.disk:
-            left = " or ".join(boxed(it.content) + (" ✗" if it.is_bad else "") for it in file.disk)
+            after_crash = " or ".join(
+                boxed(survivor.content) + (" ✗" if survivor.is_bad else "")
+                for survivor in file.disk
+            )
             more = " or others" if file.is_sample else ""
-            lines += wrapped(f"{disk_label(file)}: {left}{more}", " " * 9, " " * 11, width)
+            lines += wrapped(f"{disk_label(file)}: {after_crash}{more}", " " * 9, " " * 11, width)
     if step.violation:
         lines += wrapped(f"✗ {step.violation}", " " * 5, " " * 7, width)
     return lines

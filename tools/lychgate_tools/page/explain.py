@@ -1,4 +1,4 @@
-"""`lychgate explain` asks the question of a lesson, waits for a guess, and shows the answer."""
+"""The command `lychgate explain`, which asks a lesson's question and then shows the answer."""
 
 from __future__ import annotations
 
@@ -28,10 +28,10 @@ _BYTES_SHOWN = 40
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("name", nargs="?", metavar="NAME", help="the name of a lesson")
-    way = parser.add_mutually_exclusive_group()
-    way.add_argument("--list", action="store_true", help="list the lessons")
-    way.add_argument("--page", metavar="FILE", help="write the lesson as one HTML file")
-    way.add_argument(
+    mode = parser.add_mutually_exclusive_group()
+    mode.add_argument("--list", action="store_true", help="list the lessons")
+    mode.add_argument("--page", metavar="FILE", help="write the lesson as one HTML file")
+    mode.add_argument(
         "--run", metavar="DIR", help="make the lesson's calls on real files in this empty directory"
     )
 
@@ -57,42 +57,55 @@ def run(args: argparse.Namespace) -> int:
 
 def _list(as_json: bool) -> None:
     if as_json:
-        print_json([{"name": it.name, "title": it.title} for it in LESSONS.values()])
+        print_json([{"name": lesson.name, "title": lesson.title} for lesson in LESSONS.values()])
     else:
-        print(table(("lesson", "question"), [(it.name, it.title) for it in LESSONS.values()]))
+        print(
+            table(
+                ("lesson", "question"), [(lesson.name, lesson.title) for lesson in LESSONS.values()]
+            )
+        )
 
 
 def _as_json(lesson: Lesson) -> dict[str, object]:
-    found = possible(lesson)
+    answers = possible(lesson)
     return {
         "name": lesson.name,
         "title": lesson.title,
         "question": f"{lesson.story} {lesson.question}",
-        "program": [f"{it.actor} {in_words(it.text)}".strip() for it in lesson.program()],
-        "possible": {name or "always": [it.label for it in found[name]] for name in found},
+        "program": [f"{call.actor} {in_words(call.text)}".strip() for call in lesson.program()],
+        "possible": {
+            file_system or "always": [answer.label for answer in answers[file_system]]
+            for file_system in answers
+        },
         "rule": lesson.rule,
     }
 
 
 def _teach(lesson: Lesson) -> None:
+    """Print the question, grade the reader's guess if there is a terminal, and print the answer."""
     width = output.columns()
     output.say(render.question(lesson, width) + "\n")
     if sys.stdin.isatty() and sys.stdout.isatty():
         print("Type the numbers of all that can happen, and press Enter: ", end="", flush=True)
         numbers = re.findall(r"\d", next(typed_lines(), ""))
-        guess = [it for n, it in enumerate(lesson.answers, start=1) if str(n) in numbers]
+        guess = [
+            answer
+            for number, answer in enumerate(lesson.answers, start=1)
+            if str(number) in numbers
+        ]
         judgement = wrapped(render.judgement(lesson, guess), columns=width) if guess else []
         output.say("\n".join([*judgement, ""]))
     output.say(render.solution(lesson, width))
 
 
 def _run_on_real_files(lesson: Lesson, directory: Path, as_json: bool) -> None:
+    """Make the lesson's calls in an empty directory, and print them and the resulting files."""
     try:
         directory.mkdir(parents=True, exist_ok=True)
         if any(directory.iterdir()):
             raise UserError(f"{directory} is not empty: name another directory", ExitCode.USAGE)
         calls = list(real_files.run(lesson, directory))
-        files = {it.name: it.read_text("ascii") for it in sorted(directory.iterdir())}
+        files = {path.name: path.read_text("ascii") for path in sorted(directory.iterdir())}
     except OSError as error:
         raise UserError(f"cannot use {directory} ({error.strerror}): name another one") from error
     if as_json:

@@ -1,4 +1,4 @@
-"""Draws the files of one step as an SVG picture, and says the same in words.
+"""The files of one step as an SVG picture, and the same in words.
 
 Each file is a card. Its upper half shows the page cache, and its lower half shows the disk. One
 content of a file is a tray that holds a box for each piece. SVG does not wrap text, so this module
@@ -61,9 +61,9 @@ def describe(files: Iterable[File]) -> str:
             continue
         sentences.append(f"{file.name_and_note} in the cache: {in_words(file.cache)}.")
         if file.disk:
-            left = "; or ".join(_survivor_in_words(survivor) for survivor in file.disk)
-            left += "; or others" if file.is_sample else ""
-            sentences.append(f"{disk_label(file).capitalize()}: {left}.")
+            after_crash = "; or ".join(_survivor_in_words(survivor) for survivor in file.disk)
+            after_crash += "; or others" if file.is_sample else ""
+            sentences.append(f"{disk_label(file).capitalize()}: {after_crash}.")
     return " ".join(sentences)
 
 
@@ -75,7 +75,7 @@ def in_words(content: Content) -> str:
 
 
 def boxed(content: Content) -> str:
-    """Return a content for a terminal, where brackets take the place of the tray."""
+    """Return the content of a file for a terminal, such as "[a, torn b]"."""
     return f"[{in_words(content)}]"
 
 
@@ -84,6 +84,7 @@ def _survivor_in_words(survivor: Survivor) -> str:
 
 
 def disk_label(file: File) -> str:
+    """Return the caption of a file's post-crash contents, of which a durable file has only one."""
     return "on the disk" if len(file.disk) == 1 else "a power cut may leave"
 
 
@@ -93,6 +94,7 @@ def _piece_in_words(piece: Piece) -> str:
 
 
 def _card(file: File) -> _Shape:
+    """Draw one file: its name, its content in the page cache, and what a power cut may leave."""
     heading = _heading(file)
     cache = _row("in the cache", [Survivor(file.cache)])
     height = heading.height + cache.height
@@ -126,14 +128,16 @@ def _heading(file: File) -> _Shape:
 def _row(label: str, survivors: Sequence[Survivor], has_more: bool = False) -> _Shape:
     """Draw a label on the left, and the contents that it stands for on the right."""
     room = _WIDTH - 2 * _MARGIN - _LABEL_WIDTH
-    word = _Shape(14, _BOX_HEIGHT, _text("label", 0, 17, "or"))
-    shapes = [shape for survivor in survivors for shape in (word, _tray(survivor, room))]
+    separator = _Shape(14, _BOX_HEIGHT, _text("label", 0, 17, "or"))
+    shapes = [shape for survivor in survivors for shape in (separator, _tray(survivor, room))]
     if has_more:
         shapes.append(_Shape(56, 26, _text("label", 0, 17, "or others")))
     trays = _flow(shapes[1:], room, gap=5)
     lines = textwrap.wrap(label, 12)
     top = 23 if len(lines) == 1 else 17
-    svg = "".join(_text("label", _MARGIN, top + 14 * n, line) for n, line in enumerate(lines))
+    svg = "".join(
+        _text("label", _MARGIN, top + 14 * index, line) for index, line in enumerate(lines)
+    )
     svg += _moved(trays, _MARGIN + _LABEL_WIDTH, 6)
     return _Shape(_WIDTH, trays.height + 12, svg)
 
@@ -153,6 +157,7 @@ def _tray(survivor: Survivor, room: int) -> _Shape:
 
 
 def _box(kind: str, text: str) -> _Shape:
+    """Draw one piece of a file as a labelled box. A torn write gets a jagged edge."""
     if len(text) > _LETTERS_MAX:
         text = f"{text[: _LETTERS_MAX - 1]}…"
     width = max(22, round(len(text) * _LETTER) + 10)

@@ -1,4 +1,4 @@
-"""Splits the content of a file into pieces that can be drawn, such as records and torn lines.
+"""The content of a file as pieces that can be drawn, such as records and torn lines.
 
 The engine's own functions decide what a valid record is. A file of another program is shown as
 lines of text. The pieces leave out how long a torn line is, so that the hundreds of places at which
@@ -57,6 +57,7 @@ def of_cells(cells: Sequence[str]) -> tuple[Piece, ...]:
 
 
 def _of_engine_line(line: bytes) -> list[Piece]:
+    """Classify a line of a WAL or a dead-letter file as a record, a torn write or damage."""
     if not line.endswith(b"\n"):
         return [Piece("torn", "line") if line.strip(b"\0") else NULS]
     if is_valid(line):
@@ -69,6 +70,7 @@ def _of_engine_line(line: bytes) -> list[Piece]:
 
 
 def _of_text_line(line: bytes) -> list[Piece]:
+    """Return a line as its text, or its size if it is long or binary, and any trailing NULs."""
     body = line.removesuffix(b"\n").rstrip(b"\0")
     is_text = body.isascii() and body.decode().isprintable() and len(body) <= _TEXT_MAX
     text = body.decode() if is_text else counted(len(body), "byte")

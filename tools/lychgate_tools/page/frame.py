@@ -1,4 +1,4 @@
-"""Every HTML page of this project has this frame, and the style sheet `frame.css`.
+"""The HTML around a standalone page, and the style sheet `frame.css`.
 
 A page is one file that needs no network. It is readable without scripts, and in print.
 """
@@ -24,7 +24,7 @@ def text(value: object) -> str:
 
     A file name may contain control characters, lone surrogates, or marks that reverse the text.
     """
-    return escape(_UNPRINTABLE.sub(lambda it: ascii(it[0])[1:-1], str(value)))
+    return escape(_UNPRINTABLE.sub(lambda match: ascii(match[0])[1:-1], str(value)))
 
 
 def page(title: str, body: str, own_style: str = "", about: str = "") -> str:
@@ -32,8 +32,8 @@ def page(title: str, body: str, own_style: str = "", about: str = "") -> str:
 
     `about` is the description that search engines show.
     """
-    said = f'<meta name="description" content="{text(about)}">\n' if about else ""
-    return document(title, f"{said}<style>\n{style()}{own_style.strip()}\n</style>", body)
+    description = f'<meta name="description" content="{text(about)}">\n' if about else ""
+    return document(title, f"{description}<style>\n{style()}{own_style.strip()}\n</style>", body)
 
 
 def document(title: str, head: str, body: str) -> str:

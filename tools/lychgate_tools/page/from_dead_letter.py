@@ -52,7 +52,7 @@ _DOES = {
 """What the worker does in each action, as the rest of a sentence that begins with its name."""
 
 _CALLS = {"Start": "Open", "GiveUp": "Add", "Delete": "Remove"}
-"""Each of these actions begins a call, which then runs the program with that name."""
+"""The actions that begin a call, each with the name of the program that the call runs."""
 _ERRORS = ("TimeOut", "WriteFails", "FsyncFails", "CallFails")
 _DEATHS = ("KillInWrite", "Kill", "PowerCut")
 
@@ -70,7 +70,7 @@ _VIOLATIONS = {
 
 
 CHANGED_MODULE = (KeyError, TypeError)
-"""`steps` raises these if a reader has changed the variables, or added steps to the programs."""
+"""The errors of `steps` if a reader has changed the variables or the programs of the module."""
 
 
 class Behaviour(NamedTuple):
@@ -96,51 +96,55 @@ def steps(behaviour: Behaviour, module: str, violated: str = "") -> tuple[Step, 
     correct, definitions = _CorrectDesign(module), sources.definitions(MODULE_PATH, module)
 
     def with_code(step: Step, actions: Sequence[str]) -> Step:
-        code = [definitions[it] for it in dict.fromkeys(actions) if it in definitions]
+        """Attach the TLA+ definitions of these actions to a step."""
+        code = [definitions[name] for name in dict.fromkeys(actions) if name in definitions]
         return replace(step, excerpts=tuple(code))
 
-    found = [Step("", "Init", "The store is empty.", _files(behaviour.states[0]))]
+    trace = [Step("", "Init", "The store is empty.", _files(behaviour.states[0]))]
     last_quiescent = start = 1
     damage: tuple[Piece, ...] = ()
     for action, (before, after) in zip(behaviour.actions, pairwise(behaviour.states), strict=True):
         if _is_quiescent(before):
-            last_quiescent = len(found)
+            last_quiescent = len(trace)
         caller = _caller(before, after)
         if action == "Write" and before["live"]["torn"]:
             damage += (Piece("torn", "tail"), Piece("damaged", _task(caller, before, after)))
         elif action == "Rename" or (action == "PowerCut" and before["live"] != after["live"]):
             damage = ()
         taken = _with_damage(_step(action, caller, before, after), damage)
-        found.append(with_code(taken, [action]))
+        trace.append(with_code(taken, [action]))
         if missing := correct.follow(action, caller, before, after):
             gap = _missing(missing, taken, _task(caller, before, after))
             matters = not _would_do_nothing(missing, after)
-            found.append(with_code(replace(gap, matters=matters), missing))
-        if found[-1].differs:
+            trace.append(with_code(replace(gap, matters=matters), missing))
+        if trace[-1].differs:
             start = last_quiescent
     if violated:
         sentence = _VIOLATIONS.get(violated, "This state is the end of the counterexample.")
         sentence = sentence.format(lost=" and ".join(sorted(_at_risk(behaviour.states[-1]))))
-        ahead = {step for todo in behaviour.states[-1]["todo"].values() for step in todo}
-        for step in sorted(ahead - definitions.keys()):
+        pending_steps = {step for todo in behaviour.states[-1]["todo"].values() for step in todo}
+        for step in sorted(pending_steps - definitions.keys()):
             sentence += f" No action is called `{step}`, so a caller would stop there for ever."
-        found[-1] = replace(found[-1], violation=f"`{violated}` is violated. {sentence}")
-    found[:start] = [replace(step, matters=False) for step in found[:start]]
-    if _does_lock_file_matter(found, violated):
-        return tuple(found)
-    return tuple(map(_without_lock, found))
+        trace[-1] = replace(trace[-1], violation=f"`{violated}` is violated. {sentence}")
+    trace[:start] = [replace(step, matters=False) for step in trace[:start]]
+    if _does_lock_file_matter(trace, violated):
+        return tuple(trace)
+    return tuple(map(_without_lock, trace))
 
 
-def _does_lock_file_matter(found: Sequence[Step], violated: str) -> bool:
+def _does_lock_file_matter(trace: Sequence[Step], violated: str) -> bool:
     """Return True if the bug is in the lock, or in a dirty flag that is ever cleared."""
     if violated in ("OneAtATime", "LockIsTaken"):
         return True
-    lacks_flag = any("Flag" in step.action for step in found if step.is_missing)
-    return lacks_flag and any(it.action == "ClearFlag" for it in found if not it.is_missing)
+    lacks_flag = any("Flag" in step.action for step in trace if step.is_missing)
+    return lacks_flag and any(step.action == "ClearFlag" for step in trace if not step.is_missing)
 
 
 def _without_lock(step: Step) -> Step:
-    return replace(step, files=tuple(replace(it, matters=it.name != LOCK) for it in step.files))
+    """Hide the lock file in the picture of a step."""
+    return replace(
+        step, files=tuple(replace(file, matters=file.name != LOCK) for file in step.files)
+    )
 
 
 def _would_do_nothing(missing: Sequence[str], state: State) -> bool:
@@ -154,17 +158,18 @@ def _would_do_nothing(missing: Sequence[str], state: State) -> bool:
 def _is_quiescent(state: State) -> bool:
     """Return True if nobody works on the file, and no earlier fault or bug has left a trace."""
     is_durable = state["disk"] | state["old"] == {state["live"]} and not state["spoiled"]
-    is_quiet = not state["flock"] and not any(map(_is_inside, state["todo"].values()))
+    is_quiet = not state["flock"] and not any(map(_is_in_critical_section, state["todo"].values()))
     is_whole = not state["live"]["torn"] and "orphaned" not in state["wal"].values()
     return bool(is_durable and is_quiet and is_whole)
 
 
-def _is_inside(todo: Sequence[str]) -> bool:
+def _is_in_critical_section(todo: Sequence[str]) -> bool:
     """Return True if a caller with these steps left is between its Lock and its Unlock."""
     return "Unlock" in todo and "Lock" not in todo
 
 
 def _step(action: str, caller: Caller | None, before: State, after: State) -> Step:
+    """Describe one transition of TLC's trace: who acts, what happens, and the resulting files."""
     if action == "PowerCut":
         return Step("", action, "The power fails, and the host starts again.", _files(after))
     worker = _worker(before, after)
@@ -195,13 +200,16 @@ def _missing(actions: Sequence[str], previous: Step, task: str) -> Step:
 
 
 def _caller(before: State, after: State) -> Caller | None:
-    return next((it for it, todo in before["todo"].items() if after["todo"][it] != todo), None)
+    """Return the worker and thread whose list of remaining steps has changed, if there is one."""
+    return next(
+        (caller for caller, todo in before["todo"].items() if after["todo"][caller] != todo), None
+    )
 
 
 def _name(caller: Caller, state: State) -> str:
     """Return the name of a caller's worker, with the number of the thread if it has several."""
     worker, thread = caller
-    has_siblings = any(it != caller and it[0] == worker for it in state["todo"])
+    has_siblings = any(other != caller and other[0] == worker for other in state["todo"])
     return f"{worker}{thread}" if has_siblings else worker
 
 
@@ -212,6 +220,7 @@ def _worker(before: State, after: State) -> str:
 
 
 def _task(caller: Caller | None, before: State, after: State) -> str:
+    """Return the names of the tasks that a step adds, removes or moves, joined by "and"."""
     if caller is None:
         moved = [task for task, place in after["wal"].items() if before["wal"][task] != place]
         return " and ".join(sorted(moved))
@@ -235,7 +244,7 @@ class _CorrectDesign:
         self._is_dirty |= action == "PowerCut"
         if caller is None:
             return []
-        left = after["todo"][caller]
+        remaining = after["todo"][caller]
         if action in _CALLS:
             self._todo[caller] = list(self._programs[action])
         elif action in _DEATHS:
@@ -243,29 +252,29 @@ class _CorrectDesign:
         elif action == "CallFails" and self._todo[caller][:1] == ["ClearFlag"]:
             del self._todo[caller][0]  # A call ignores this error.
         elif action in _ERRORS:
-            self._todo[caller] = ["Unlock"] if _is_inside(self._todo[caller]) else []
+            self._todo[caller] = ["Unlock"] if _is_in_critical_section(self._todo[caller]) else []
         elif self._todo[caller][:1] == [before["todo"][caller][0]]:
             self._take(caller, before)
         missing = []
-        while self._comes_before(caller, left):
+        while self._comes_before(caller, remaining):
             missing.append(self._take(caller, before))
         return missing
 
-    def _comes_before(self, caller: Caller, left: Sequence[str]) -> bool:
+    def _comes_before(self, caller: Caller, remaining: Sequence[str]) -> bool:
         """Return True if the correct program has a step before those that the caller has left."""
         todo = self._todo[caller]
-        if not left:
+        if not remaining:
             return bool(todo)
-        return left[0] in todo and left[0] != todo[0]
+        return remaining[0] in todo and remaining[0] != todo[0]
 
     def _take(self, caller: Caller, state: State) -> str:
         """Take the next step of a caller. Two steps skip others, as in the specification."""
         step, *rest = self._todo[caller]
         drop = state["job"][caller]["drop"]
-        heals = self._is_dirty and (state["job"][caller]["add"] or not state["live"]["recs"])
+        must_recover = self._is_dirty and (state["job"][caller]["add"] or not state["live"]["recs"])
         if step in ("SetFlag", "ClearFlag"):
             self._is_dirty = step == "SetFlag"
-        elif step == "ReadFlag" and not (heals or drop):
+        elif step == "ReadFlag" and not (must_recover or drop):
             rest = rest[rest.index("Repair" if "Repair" in rest else "Unlock") :]
         elif step == "Copy" and drop and not (self._is_dirty or drop & state["live"]["recs"]):
             rest = ["Unlock"]
@@ -279,7 +288,8 @@ class _CorrectDesign:
 def _files(state: State) -> tuple[File, ...]:
     """Return the files of a state: the dead letters, the temporary file, the lock and each WAL."""
     survivors = [
-        Survivor(_content(it), breaks_a_guarantee(it["recs"], state)) for it in _in_order(state)
+        Survivor(_content(file), breaks_a_guarantee(file["recs"], state))
+        for file in _crash_contents(state)
     ]
     note = "an fsync of it has failed" if state["spoiled"] else ""
     if state["old"]:
@@ -297,17 +307,25 @@ def _with_damage(step: Step, damage: tuple[Piece, ...]) -> Step:
     if not damage:
         return step
     damaged = (*(live.cache or ()), *damage)
-    written = [left._replace(content=damaged) for left in live.disk if left.content == live.cache]
+    written = [
+        survivor._replace(content=damaged)
+        for survivor in live.disk
+        if survivor.content == live.cache
+    ]
     unwritten = () if len(live.disk) == len(written) else live.disk
     return replace(step, files=(replace(live, cache=damaged, disk=(*unwritten, *written)), *others))
 
 
-def _in_order(state: State) -> list[Any]:
+def _crash_contents(state: State) -> list[Any]:
+    """Return the contents that a power cut may leave of the dead-letter file, shortest first."""
     survivors = state["disk"] | state["old"]
-    return sorted(survivors, key=lambda it: (len(it["recs"]), sorted(it["recs"]), it["torn"]))
+    return sorted(
+        survivors, key=lambda file: (len(file["recs"]), sorted(file["recs"]), file["torn"])
+    )
 
 
 def _content(file: Mapping[str, Any]) -> Content:
+    """Return a piece to draw for each record of a file of the model, and for its torn tail."""
     records = [Piece("record", task) for task in sorted(file["recs"])]
     return (*records, Piece("torn", "tail")) if file["torn"] else tuple(records)
 
@@ -331,16 +349,17 @@ def _copy(state: State) -> Iterator[File]:
     if not any("Rename" in todo and "Copy" not in todo for todo in state["todo"].values()):
         return
     file, records = state["copy"]["file"], sorted(state["copy"]["file"]["recs"])
-    parts = [it for size in range(len(records) + 1) for it in combinations(records, size)]
-    unsynced = [{"recs": part, "torn": torn} for part in parts for torn in (False, True)]
+    subsets = [subset for size in range(len(records) + 1) for subset in combinations(records, size)]
+    unsynced = [{"recs": subset, "torn": torn} for subset in subsets for torn in (False, True)]
     survivors = [None, *map(_content, [file] if state["copy"]["synced"] else unsynced)]
     yield File(COPY, _content(file), tuple(map(Survivor, survivors)))
 
 
 def _lock(state: State) -> File:
+    """Return the lock file, with its dirty flag and the callers that hold the lock."""
     holders = " and ".join(sorted(_name(caller, state) for caller in state["flock"]))
     flag = Piece("flag", "dirty" if state["dirty"] else "clean")
-    survivors = tuple(Survivor((Piece("flag", it),)) for it in ("dirty", "from an old boot"))
+    survivors = tuple(Survivor((Piece("flag", text),)) for text in ("dirty", "from an old boot"))
     return File(LOCK, (flag,), survivors, f"locked by {holders}" if holders else "not locked")
 
 
@@ -349,7 +368,7 @@ def _logs(state: State) -> Iterator[File]:
     names = {worker: f"WAL of {worker}" for worker in sorted(state["up"])}
     if "orphaned" in state["wal"].values():
         names["orphaned"] = "WAL of a dead worker"
-    for place, name in names.items():
-        tasks = [task for task in sorted(state["wal"]) if state["wal"][task] == place]
+    for owner, name in names.items():
+        tasks = [task for task in sorted(state["wal"]) if state["wal"][task] == owner]
         content = tuple(Piece("record", task) for task in tasks)
         yield File(name, content, (Survivor(content),))

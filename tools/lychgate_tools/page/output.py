@@ -1,4 +1,4 @@
-"""Writes a page to a file, and prints text on a terminal that may know only ASCII."""
+"""Output of a page to a file, and of text to a terminal that may know only ASCII."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A trace for people is a list of steps, each with the files as they are after that step.
+"""A trace for people: a list of steps, each with the files as they are after that step.
 
 Every source of traces, from TLC to a recorded program, builds these values, and `draw.py` and
 `figure.py` turn them into pages, text and pictures.
@@ -13,18 +13,18 @@ from typing import Literal, NamedTuple
 
 
 class Piece(NamedTuple):
-    """Describes a part of a file that is drawn as one box, such as a record or half a line."""
+    """A part of a file that is drawn as one box, such as a record or half a line."""
 
     kind: Literal["record", "torn", "damaged", "data", "flag"]
     text: str
 
 
 Content = tuple[Piece, ...] | None
-"""The content of a file is its pieces, or None if there is no file with that name."""
+"""The pieces of a file, or None if there is no file with that name."""
 
 
 class Survivor(NamedTuple):
-    """Holds one content that a power cut may leave of a file, and whether it breaks a guarantee."""
+    """One content that a power cut may leave of a file, and whether it breaks a guarantee."""
 
     content: Content
     is_bad: bool = False
@@ -32,18 +32,18 @@ class Survivor(NamedTuple):
 
 @dataclass(frozen=True)
 class File:
-    """Describes one file, as programs see it in the page cache, and as a power cut may leave it."""
+    """One file, as programs see it in the page cache, and as a power cut may leave it."""
 
     name: str
     cache: Content
     disk: tuple[Survivor, ...]
-    """A durable file has exactly one survivor. The tuple is empty if the source does not know."""
+    """The contents that a power cut may leave: one if the file is durable, none if unknown."""
     note: str = ""
-    """Says what else a reader must know about the file, such as "locked by A"."""
+    """What else a reader must know about the file, such as "locked by A"."""
     matters: bool = True
-    """A file that does not matter is hidden until the reader asks for it."""
+    """False if the file is hidden until the reader asks for it."""
     is_sample: bool = field(default=False, compare=False)
-    """A power cut may leave further contents, which `disk` does not list."""
+    """True if a power cut may leave further contents, which `disk` does not list."""
 
     @property
     def name_and_note(self) -> str:
@@ -51,6 +51,7 @@ class File:
 
     @property
     def has_bad_survivor(self) -> bool:
+        """Return True if a power cut may leave a content that breaks a guarantee."""
         return any(survivor.is_bad for survivor in self.disk)
 
 
@@ -62,15 +63,15 @@ class Excerpt:
     first: int
     lines: tuple[str, ...]
     marked: frozenset[int] = frozenset()
-    """These lines take the step."""
+    """The highlighted lines, which take the step."""
     removed: frozenset[int] = frozenset()
-    """The broken code lacks these lines."""
+    """The lines that the broken code lacks."""
     added: tuple[tuple[int, str], ...] = ()
-    """Only the broken code has these lines. Each follows the line with the given number."""
+    """The lines that only the broken code has, each with the number of the line before it."""
 
 
 class Difference(Enum):
-    """Says how a step of a broken run differs from the correct run."""
+    """The way in which a step of a broken run differs from the correct run."""
 
     SAME = "same"
     MISSING = "missing"
@@ -81,17 +82,19 @@ class Difference(Enum):
 
 @dataclass(frozen=True)
 class Step:
+    """One action of a trace, with its description, its code, and the files after it."""
+
     actor: str
-    """Names the worker that takes the step. It is empty for an event such as a power cut."""
+    """The worker that takes the step. It is empty for an event such as a power cut."""
     action: str
     sentence: str
     files: tuple[File, ...]
     excerpts: tuple[Excerpt, ...] = ()
     difference: Difference = Difference.SAME
     violation: str = ""
-    """Says in one sentence which guarantee no longer holds after this step."""
+    """One sentence that says which guarantee no longer holds after this step."""
     matters: bool = True
-    """A step that does not matter is hidden until the reader asks for it."""
+    """False if the step is hidden until the reader asks for it."""
 
     @property
     def differs(self) -> bool:
@@ -103,21 +106,23 @@ class Step:
 
     @property
     def is_shown(self) -> bool:
-        """A step with a violation is always shown, because the trace exists for its sake."""
+        """Return True if the step is visible at first, as one with a violation always is."""
         return self.matters or bool(self.violation)
 
 
 @dataclass(frozen=True)
 class Trace:
+    """The steps of one run, with its verdict and any deliberate bug."""
+
     title: str
     steps: tuple[Step, ...]
     broken: str = ""
-    """Says in one sentence what was broken on purpose. It is empty for unmodified code."""
+    """One sentence that says what was broken on purpose. It is empty for unmodified code."""
     verdict: str = ""
     command: str = ""
-    """This command line produces this trace again."""
+    """The command line that produces this trace again."""
     changes: tuple[Excerpt, ...] = ()
-    """This code was broken on purpose. It is shown first if no step differs."""
+    """The code that was broken on purpose. It is shown first if no step differs."""
 
     def numbers(self) -> list[int | None]:
         """Number the steps from 1. A missing step has no number, because nobody takes it."""

@@ -1,4 +1,4 @@
-"""Describes an injected error.
+"""The errors that can be injected into a simulated process.
 
 A `SimulatedFault` is one of these:
   * An error (`code`). The call fails without an effect, with two exceptions. A write may first
@@ -18,11 +18,11 @@ import errno
 from dataclasses import dataclass
 
 NEVER = 1 << 62
-"""No run reaches this call number."""
+"""A call number that no run reaches."""
 
 
 class Loss(enum.Enum):
-    """Describes what a failed fsync does to the data that was not yet durable."""
+    """The effect of a failed fsync on the data that was not yet durable."""
 
     KEPT = "kept"  # The data stays dirty, so a later fsync writes it.
     CLEAN = "clean"  # The cache still shows the data, but no fsync will write it (ext4, xfs).
@@ -30,7 +30,7 @@ class Loss(enum.Enum):
 
 
 class Lasting(enum.Enum):
-    """Describes how long an injected error lasts."""
+    """The duration of an injected error."""
 
     ONCE = "once"
     CALL = "call"  # Every later call with the same name fails too.
@@ -39,18 +39,16 @@ class Lasting(enum.Enum):
 
 @dataclass(frozen=True, slots=True)
 class SimulatedFault:
-    """Describes one error that is injected into one process."""
+    """One error that is injected into one process."""
 
     at: int
-    """This is the number of the call that fails. Each process counts its calls from 1."""
+    """The number of the call that fails. Each process counts its calls from 1."""
     code: int = 0
     keep: int = 0
     lasting: Lasting = Lasting.ONCE
     loss: Loss = Loss.CLEAN
     lost: int = -1
-    """This is a bit mask of the dirty blocks or names that a failed fsync loses. -1 means all of
-    them.
-    """
+    """A bit mask of the dirty blocks or names that a failed fsync loses. -1 means all."""
 
     def __str__(self) -> str:
         what = errno.errorcode.get(self.code, "short") if self.code else f"short by {self.keep}"
@@ -59,4 +57,4 @@ class SimulatedFault:
 
 
 SYNC_CALLS = frozenset(("fsync", "fsync_dir"))
-"""If one of these calls fails, data that was not yet durable may be lost."""
+"""The calls whose failure may lose data that was not yet durable."""

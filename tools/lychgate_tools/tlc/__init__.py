@@ -1,5 +1,6 @@
-"""These modules find TLC, run it, and decide how far its output can be trusted.
+"""The interface to TLC, the model checker of TLA+.
 
 `toolchain` finds the jar and a Java, `runner` runs one model, `output` turns what TLC printed into
-a verdict, `values` reads TLA+ values, `cfg` reads model files, `sany` reads modules.
+a verdict, `values` reads TLA+ values, `cfg` reads model files, and `sany` parses modules with the
+help of `java`. `spec_dir` finds the models, and `spec_text` finds definitions without Java.
 """

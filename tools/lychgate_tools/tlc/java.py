@@ -1,4 +1,4 @@
-"""Runs a short Java program, and returns its whole output. `runner` does the long runs."""
+"""Short runs of a Java program, whose output is read at the end. `runner` does the long runs."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ def run(
 
     `java` is the program with its options. Raise `TimeoutExpired` after `timeout_s` seconds.
     """
-    own = [f"-Djava.io.tmpdir={private}", f"-Duser.home={private}", "-cp", str(jar)]
+    options = [f"-Djava.io.tmpdir={private}", f"-Duser.home={private}", "-cp", str(jar)]
     return subprocess.run(
-        [*java, *own, *command],
+        [*java, *options, *command],
         cwd=private,
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,

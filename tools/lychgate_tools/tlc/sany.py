@@ -1,4 +1,4 @@
-"""Parses TLA+ modules with SANY, the parser of the TLA+ tools, into definitions and expressions.
+"""The syntax trees of TLA+ modules, from SANY, the parser of the TLA+ tools.
 
 SANY's XML export gives every expression with its place in the source and its level (0 constant,
 1 state, 2 action, 3 temporal). We use it to read the conditions of properties.
@@ -27,7 +27,7 @@ _TIMEOUT_S = 600
 
 @dataclass(frozen=True)
 class TextSpan:
-    """Describes a place in a module. Lines and columns count from 1, and both ends are included."""
+    """A place in a module. Lines and columns count from 1, and both ends are included."""
 
     module: str
     line: int
@@ -41,7 +41,7 @@ class TextSpan:
 
 @dataclass(frozen=True)
 class Expr:
-    """Holds an expression, such as the application of an operator, a literal or a LET.
+    """An expression, such as the application of an operator, a literal or a LET.
 
     `name` names the operator, variable or definition, such as `$ConjList`, `\\land`, `'` or
     `UNCHANGED`. If it is a definition, `uid` is its key in `Parsed.definitions`.
@@ -69,16 +69,16 @@ class Definition:
 
 @dataclass(frozen=True)
 class Parsed:
-    """Holds the definitions of a root module and of all that it uses, by SANY's own ids."""
+    """The definitions of a root module and of all that it uses, by SANY's own ids."""
 
     definitions: Mapping[str, Definition]
     visible: Sequence[str]  # These are the root module and those that it extends.
 
     def named(self, name: str) -> Definition | None:
         """Return the definition that the root module sees under this name, or None."""
-        for one in self.definitions.values():
-            if one.name == name and ("!" in name or one.place.module in self.visible):
-                return one
+        for definition in self.definitions.values():
+            if definition.name == name and ("!" in name or definition.place.module in self.visible):
+                return definition
         return None
 
 
@@ -90,8 +90,10 @@ def parse(tools: Toolchain, modules: Mapping[str, str], root: str) -> Parsed:
         exported = _java(tools, private, "tla2sany.xml.XMLExporter", "-o", f"{root}.tla")
         start = exported.find(b"<?xml")
         if start < 0:  # The exporter does not say what is wrong, but SANY itself does.
-            said = _java(tools, private, "tla2sany.SANY", f"{root}.tla").decode("utf-8", "replace")
-            raise UserError(f"{root} does not parse: {complaint(said)}", ExitCode.FAILED)
+            output = _java(tools, private, "tla2sany.SANY", f"{root}.tla").decode(
+                "utf-8", "replace"
+            )
+            raise UserError(f"{root} does not parse: {complaint(output)}", ExitCode.FAILED)
     finally:
         shutil.rmtree(private, ignore_errors=True)
     return read(exported[start:], Source(modules).extended(root))
@@ -141,6 +143,7 @@ _VALUES = {"StringNode": "StringValue", "NumeralNode": "IntValue", "DecimalNode"
 
 
 def _node(element: ElementTree.Element, names: Mapping[str, str]) -> Expr:
+    """Convert an element of SANY's XML into an expression. `names` maps ids to operators."""
     operator = element.find("operator")
     uid = "" if operator is None or not len(operator) else operator[0].findtext("UID", "")
     name = names.get(uid, "")

@@ -1,4 +1,4 @@
-"""Reads enough of a TLA+ module to say which definition a line belongs to.
+"""A rough parser of TLA+ modules, which can say which definition a line belongs to.
 
 That is needed because TLC names a violated refinement only by its place in the refined module. This
 file works on the text and needs no Java. `tlc.sany` really parses a module.
@@ -37,15 +37,16 @@ def without_comments(source: str) -> str:
 
 
 def read_module(source: str) -> Module:
+    """Find the definitions of a TLA+ module, and the modules that it extends or instantiates."""
     text = without_comments(source)
-    found = list(_DEFINITION.finditer(text))
-    ends = [match.start() for match in [*found, *_NO_DEFINITION.finditer(text)]] + [len(text)]
+    headers = list(_DEFINITION.finditer(text))
+    ends = [match.start() for match in [*headers, *_NO_DEFINITION.finditer(text)]] + [len(text)]
     definitions = {
         match[1]: (
             text.count("\n", 0, match.start()) + 1,
             text[match.end() : min(end for end in ends if end > match.start())],
         )
-        for match in found
+        for match in headers
     }
     extends = tuple(re.findall(r"\w+", " ".join(_EXTENDS.findall(text))))
     instances = {match[1]: match[2] for match in _INSTANCE.finditer(text)}
@@ -58,9 +59,7 @@ def imports(source: str) -> list[str]:
 
 
 class Source:
-    """Holds the modules of a specification, in which names are looked up through EXTENDS and
-    INSTANCE.
-    """
+    """The modules of a specification, with lookup of names through EXTENDS and INSTANCE."""
 
     def __init__(self, modules: Mapping[str, str]) -> None:
         self.modules = {name: read_module(source) for name, source in modules.items()}
@@ -72,26 +71,27 @@ class Source:
         if name in self.modules[module].definitions:
             return module
         for parent in self.modules[module].extends:
-            found = self.defining(parent, name)
-            if found is not None:
-                return found
+            defining_module = self.defining(parent, name)
+            if defining_module is not None:
+                return defining_module
         return None
 
     def extended(self, root: str) -> list[str]:
         """Return `root` and every module of the specification that it extends, directly or not."""
-        found: list[str] = []
+        visited: list[str] = []
         todo = [root]
         while todo:
             module = todo.pop()
-            if module in self.modules and module not in found:
-                found.append(module)
+            if module in self.modules and module not in visited:
+                visited.append(module)
                 todo.extend(self.modules[module].extends)
-        return found
+        return visited
 
     def _instance_of(self, module: str, name: str) -> str | None:
-        for known in self.extended(module):
-            if name in self.modules[known].instances:
-                return self.modules[known].instances[name]
+        """Return M if `module` has or inherits the definition `name == INSTANCE M`."""
+        for ancestor in self.extended(module):
+            if name in self.modules[ancestor].instances:
+                return self.modules[ancestor].instances[name]
         return None
 
     def reachable(self, module: str, name: str) -> set[tuple[str, str]]:
@@ -99,35 +99,37 @@ class Source:
         seen: set[tuple[str, str]] = set()
         todo = [(module, name)]
         while todo:
-            where, what = todo.pop()
-            home = self.defining(where, what)
-            if home is None or (home, what) in seen:
+            scope, definition = todo.pop()
+            defining_module = self.defining(scope, definition)
+            if defining_module is None or (defining_module, definition) in seen:
                 continue
-            seen.add((home, what))
-            for instance, used in _USE.findall(self.modules[home].definitions[what][1]):
-                target = self._instance_of(where, instance) if instance else where
+            seen.add((defining_module, definition))
+            for instance, used in _USE.findall(
+                self.modules[defining_module].definitions[definition][1]
+            ):
+                target = self._instance_of(scope, instance) if instance else scope
                 if target is not None:
                     todo.append((target, used))
         return seen
 
     def at(self, place: str) -> tuple[str, str] | None:
         """Return the module and the definition at a place in one of TLC's messages."""
-        found = _PLACE.search(place)
-        if found is None or found[2] not in self.modules:
+        match = _PLACE.search(place)
+        if match is None or match[2] not in self.modules:
             return None
-        line = int(found[1])
+        line = int(match[1])
         before = [
             (start, name)
-            for name, (start, _) in self.modules[found[2]].definitions.items()
+            for name, (start, _) in self.modules[match[2]].definitions.items()
             if start <= line
         ]
-        return (found[2], max(before)[1]) if before else None
+        return (match[2], max(before)[1]) if before else None
 
     def property_at(self, place: str, root: str, properties: Sequence[str]) -> str:
         """Return the property that a place belongs to. If several use it, join them with "or"."""
-        spot = self.at(place)
-        if spot is None:
+        definition = self.at(place)
+        if definition is None:
             return place
-        fit = [name for name in properties if spot in self.reachable(root, name)]
-        exact = [name for name in fit if (spot[1] == name)]
-        return (exact or [" or ".join(fit) or place])[0]
+        candidates = [name for name in properties if definition in self.reachable(root, name)]
+        exact = [name for name in candidates if (definition[1] == name)]
+        return (exact or [" or ".join(candidates) or place])[0]

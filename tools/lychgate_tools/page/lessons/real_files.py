@@ -1,4 +1,4 @@
-"""Makes the calls of a lesson on real files, so that the reader need not trust the simulator.
+"""The calls of a lesson on real files, so that the reader need not trust the simulator.
 
 flock tells open files apart, and not processes. So one process can play all actors.
 """

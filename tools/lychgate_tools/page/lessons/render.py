@@ -1,4 +1,4 @@
-"""Makes HTML and text of a lesson. Each has a part before the guess, and a part after it.
+"""A lesson as HTML and as text. Each has a part before the guess, and a part after it.
 
 The first part shows only the calls that the program makes, so it gives nothing away. In HTML the
 second part is a closed `details` element, which works without scripts as well.
@@ -33,14 +33,14 @@ def page(lesson: Lesson) -> str:
 
 def as_html(lesson: Lesson) -> str:
     """Return a lesson without its title, for a page that has `STYLE`, and `SCRIPT` at its end."""
-    calls = "".join(f"<li><code>{escape(str(it))}</code></li>" for it in lesson.program())
+    calls = "".join(f"<li><code>{escape(str(call))}</code></li>" for call in lesson.program())
     cut = f'<p class="cut">{_CUTS[lesson.cut]}</p>' if lesson.cut in _CUTS else ""
     guesses = "\n".join(
-        f'<label><input type="checkbox" data-possible="{int(it in _anywhere(lesson))}"> '
-        f"{escape(it.label)}</label>"
-        for it in lesson.answers
+        f'<label><input type="checkbox" data-possible="{int(answer in _ever_possible(lesson))}"> '
+        f"{escape(answer.label)}</label>"
+        for answer in lesson.answers
     )
-    commands = "".join(f"<li><code>{escape(it)}</code></li>" for it in lesson.commands)
+    commands = "".join(f"<li><code>{escape(command)}</code></li>" for command in lesson.commands)
     see_also = f"<p>{_SEE_ALSO}</p>\n<ul>{commands}</ul>" if commands else ""
     return f"""<section class="lesson">
 <p>{escape(lesson.story)}</p>
@@ -64,14 +64,17 @@ def as_html(lesson: Lesson) -> str:
 
 def _table(lesson: Lesson) -> str:
     """Return a table that says on which file systems each answer is possible."""
-    found = possible(lesson)
-    head = "".join(f'<th scope="col">{name}</th>' for name in found)
+    by_file_system = possible(lesson)
+    head = "".join(f'<th scope="col">{name}</th>' for name in by_file_system)
     head = f"<thead><tr><td>Can it happen?</td>{head}</tr></thead>"
     rows = ""
     for answer in lesson.answers:
-        word = f"{_sign(answer)}&nbsp;yes"
-        yes = f'<td class="{"good" if answer.is_good else "bad"}">{word}</td>'
-        cells = (yes if answer in it else '<td class="quiet">no</td>' for it in found.values())
+        label = f"{_sign(answer)}&nbsp;yes"
+        yes = f'<td class="{"good" if answer.is_good else "bad"}">{label}</td>'
+        cells = (
+            yes if answer in answers else '<td class="quiet">no</td>'
+            for answers in by_file_system.values()
+        )
         rows += f'<tr><th scope="row">{escape(answer.label)}</th>{"".join(cells)}</tr>'
     return f'<div class="wide" tabindex="0"><table>{head}<tbody>{rows}</tbody></table></div>'
 
@@ -92,8 +95,8 @@ def question(lesson: Lesson, width: int) -> str:
 
 def judgement(lesson: Lesson, guess: Collection[Answer]) -> str:
     """Compare a guess with what is possible, in the words that `lesson.js` uses as well."""
-    missed = [it.label for it in _anywhere(lesson) if it not in guess]
-    wrong = [it.label for it in guess if it not in _anywhere(lesson)]
+    missed = [answer.label for answer in _ever_possible(lesson) if answer not in guess]
+    wrong = [answer.label for answer in guess if answer not in _ever_possible(lesson)]
     sentences = []
     if missed:
         sentences.append(f"You missed: {'; '.join(missed)}.")
@@ -105,8 +108,8 @@ def judgement(lesson: Lesson, guess: Collection[Answer]) -> str:
 def solution(lesson: Lesson, width: int) -> str:
     """Return the text that comes after the guess."""
     lines = ["Answer:"]
-    for answer in _anywhere(lesson):
-        systems = ", ".join(name for name, it in possible(lesson).items() if answer in it)
+    for answer in _ever_possible(lesson):
+        systems = ", ".join(name for name, answers in possible(lesson).items() if answer in answers)
         where = f" ({systems})" if systems else ""
         lines += wrapped(f"{_sign(answer)} {answer.label}{where}", "  ", " " * 4, width)
     lines += [draw.text(replace(trace_of(lesson), title=""), width), ""]
@@ -120,14 +123,19 @@ def _sign(answer: Answer) -> str:
     return "✓" if answer.is_good else "✗"
 
 
-def _anywhere(lesson: Lesson, is_corrected: bool = False) -> list[Answer]:
+def _ever_possible(lesson: Lesson, is_corrected: bool = False) -> list[Answer]:
     """Return the answers that are possible on at least one file system."""
-    found = possible(lesson, is_corrected).values()
-    return [answer for answer in lesson.answers if any(answer in it for it in found)]
+    answer_lists = possible(lesson, is_corrected).values()
+    return [
+        answer for answer in lesson.answers if any(answer in answers for answers in answer_lists)
+    ]
 
 
 def _after_correction(lesson: Lesson) -> str:
+    """Say how the lesson's program can end once its bug is fixed."""
     if lesson.program() == lesson.program(is_corrected=True):
         return "This program does all that, so it needs no correction."
-    labels = " or ".join(f'"{it.label}"' for it in _anywhere(lesson, is_corrected=True))
+    labels = " or ".join(
+        f'"{answer.label}"' for answer in _ever_possible(lesson, is_corrected=True)
+    )
     return f"For the corrected program, the answer is always {labels}."
