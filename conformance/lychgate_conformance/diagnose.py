@@ -1,4 +1,4 @@
-"""Make a finding easy to act on: shrink its scenario, prove its fix, and name its file systems."""
+"""The diagnosis of a finding: its shrunk scenario, its suggested fix, and its file systems."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from lychgate_conformance.trial import crash_states_max, try_crashes, try_histor
 Evidence = tuple[Finding, BadState | None]
 
 _SHRINKS_MAX = 200
-"""The suite tries this many shorter scenarios."""
+"""The largest number of shorter scenarios that the shrinker tries."""
 _SHRINKS_WITH_CRASHES_MAX = 12
 _PROOF_STATES = 100
 """The proof of a fix tries this many more crash states than the search did."""
@@ -38,7 +38,8 @@ def diagnose(backend: BackendUnderTest, finding: Finding, options: Options) -> F
     def is_same(other: Finding) -> bool:
         return other.signature == finding.signature and other.crashes <= finding.crashes
 
-    def again(scenario: Scenario) -> Evidence | None:
+    def reproduce(scenario: Scenario) -> Evidence | None:
+        """Run a scenario, and return the same failure with its crash state if it shows again."""
         if has_crash:  # A shorter scenario must not get more crash states, which would be slow.
             states_max = crash_states_max(backend, original, options)
             trial = try_crashes(
@@ -46,52 +47,59 @@ def diagnose(backend: BackendUnderTest, finding: Finding, options: Options) -> F
             )
         else:
             trial = try_history(backend, finding.name, scenario)
-        for place, it in enumerate(trial.findings):
-            if is_same(it):
-                return replace(it, others=finding.others), trial.bad_states.get(place)
+        for index, candidate in enumerate(trial.findings):
+            if is_same(candidate):
+                return replace(candidate, others=finding.others), trial.bad_states.get(index)
         return None
 
     has_server = has_crash and backend.target.server is not None
     try:
         with backend.own_server() if has_server else nullcontext():
-            evidence = again(finding.scenario)
+            evidence = reproduce(finding.scenario)
             if evidence is None:
                 return replace(finding, is_repeatable=False)
-            most = 0 if has_server else _SHRINKS_WITH_CRASHES_MAX if has_crash else _SHRINKS_MAX
-            shrunk, bad = _shrunk(finding.scenario, evidence, again, most)
+            attempts = 0 if has_server else _SHRINKS_WITH_CRASHES_MAX if has_crash else _SHRINKS_MAX
+            shrunk, bad = _shrunk(finding.scenario, evidence, reproduce, attempts)
             # A shrunk scenario has less to lose, so an fsync that comes too late may suffice there.
             _, unshrunk = evidence
             if bad is None or unshrunk is None or finding.kind is not Kind.POWER_CUT:
                 return shrunk
-            most = crash_states_max(backend, original, options) + _PROOF_STATES * options.samples
-            file_systems = _file_systems(bad, most, options)
-            return replace(shrunk, file_systems=file_systems, fix=_fix(unshrunk, most, options))
+            states_max = (
+                crash_states_max(backend, original, options) + _PROOF_STATES * options.samples
+            )
+            file_systems = _file_systems(bad, states_max, options)
+            return replace(
+                shrunk, file_systems=file_systems, fix=_fix(unshrunk, states_max, options)
+            )
     finally:
         backend.end_workers()
 
 
 def _shrunk(
-    scenario: Scenario, evidence: Evidence, again: Callable[[Scenario], Evidence | None], most: int
+    scenario: Scenario,
+    evidence: Evidence,
+    reproduce: Callable[[Scenario], Evidence | None],
+    attempts_left: int,
 ) -> Evidence:
     """Leave out halves, quarters and so on of each part, as long as the same failure stays."""
     for part in ("after", "before", "during"):
         size = len(getattr(scenario, part))
         while size:
             end = len(getattr(scenario, part))
-            while end > 0 and most > 0:
-                words: Operations = getattr(scenario, part)
-                left = words[: max(0, end - size)] + words[end:]
-                shorter = replace(scenario, **{part: left})  # type: ignore[arg-type]  # The field varies.
-                if left or part != "during":
-                    most -= 1
-                    if (found := again(shorter)) is not None:
-                        scenario, evidence = shorter, found
+            while end > 0 and attempts_left > 0:
+                operations: Operations = getattr(scenario, part)
+                remaining = operations[: max(0, end - size)] + operations[end:]
+                shorter = replace(scenario, **{part: remaining})  # type: ignore[arg-type]  # The field varies.
+                if remaining or part != "during":
+                    attempts_left -= 1
+                    if (reproduced := reproduce(shorter)) is not None:
+                        scenario, evidence = shorter, reproduced
                 end -= size
             size = 0 if size == 1 else (size + 1) // 2
     return evidence
 
 
-def _file_systems(bad: BadState, most: int, options: Options) -> tuple[str, ...]:
+def _file_systems(bad: BadState, states_max: int, options: Options) -> tuple[str, ...]:
     """Return the real file systems under whose models the same cause does the same harm."""
     if options.model in FILE_SYSTEMS:
         return (options.model,)
@@ -105,13 +113,15 @@ def _file_systems(bad: BadState, most: int, options: Options) -> tuple[str, ...]
             first, cut = crashes.earlier
             if Timeline(first.replay, model).losing(cut.at, cut.lost) != cut:
                 return False
-        found = crashes.search(Timeline(crashes.replay, model), most, options.seed, bad.cut)
-        return failure(bad) in map(failure, found)
+        bad_states = crashes.search(
+            Timeline(crashes.replay, model), states_max, options.seed, bad.cut
+        )
+        return failure(bad) in map(failure, bad_states)
 
     return tuple(name for name, model in FILE_SYSTEMS.items() if can_happen(model))
 
 
-def _fix(bad: BadState, most: int, options: Options) -> SuggestedFix | None:
+def _fix(bad: BadState, states_max: int, options: Options) -> SuggestedFix | None:
     """Return fsyncs with which no crash state of the run fails for the same cause, if any.
 
     A bad state has that cause if it becomes good when it keeps the changes that the cause is about.
@@ -132,14 +142,14 @@ def _fix(bad: BadState, most: int, options: Options) -> SuggestedFix | None:
         return crashes.is_bad(cut) and not crashes.is_bad(within(without_cause, cut, cut.at))
 
     def search(timeline: Timeline) -> tuple[list[Cut], int]:
-        cuts = list(crashes.cuts(timeline, most, options.seed))
+        cuts = list(crashes.cuts(timeline, states_max, options.seed))
         return list(filter(has_cause, cuts)), len(cuts)
 
     fix, _ = prove(crashes.timeline, [bad.cut], has_cause, search)
     if fix.left is not None or not fix.syncs:
         return None
     syncs = list(dict.fromkeys(_earliest(bad, sync) for sync in fix.syncs))
-    cuts = list(crashes.cuts(crashes.timeline.with_syncs(syncs), most, options.seed))
+    cuts = list(crashes.cuts(crashes.timeline.with_syncs(syncs), states_max, options.seed))
     if any(map(has_cause, cuts)):
         return None
     return SuggestedFix(_steps(crashes, syncs), len(cuts), sum(map(crashes.is_bad, cuts)))
@@ -154,11 +164,11 @@ def _earliest(bad: BadState, sync: MissingSync) -> MissingSync:
     crashes, replay = bad.crashes, bad.crashes.replay
     earlier = reversed(range(replay.issued(sync.at)))
     last = next(number for number in earlier if sync_for(replay.changes[number], sync.at) == sync)
-    maker = crashes.enclosing_call(replay.changes[last].index)
+    call = crashes.enclosing_call(replay.changes[last].index)
     may_leave_call = (
-        sync.scope is Scope.DIR and maker.method == bad.operation and not maker.is_faulted
+        sync.scope is Scope.DIR and call.method == bad.operation and not call.is_faulted
     )
-    if maker is crashes.enclosing_call(sync.at) or may_leave_call:
+    if call is crashes.enclosing_call(sync.at) or may_leave_call:
         return replace(sync, at=replay.end_of(last))
     return sync
 
@@ -180,7 +190,7 @@ def _steps(crashes: Crashes, syncs: list[MissingSync]) -> tuple[str, ...]:
         else:
             text += f" before {call.method} calls {crashes.call_text(sync.at)}"
         role = crashes.run.roles.of(crashes.replay.path_of(sync.inode, sync.at), call.method)
-        place = call.method, role, pattern
-        in_call[call.begun, place] += 1
-        steps.setdefault((place, in_call[call.begun, place]), text)
+        location = call.method, role, pattern
+        in_call[call.begun, location] += 1
+        steps.setdefault((location, in_call[call.begun, location]), text)
     return tuple(dict.fromkeys(steps.values()))

@@ -1,4 +1,4 @@
-"""A finding is the record of one bug. Text is made from it, and is never parsed again.
+"""Findings, each of which records one bug. Text is made from them, and is never parsed again.
 
 One bug usually fails many runs. The suite sees only system calls, so it groups failures by what
 has triggered them, and where. That is a guess. A group therefore keeps the signature of each of its
@@ -17,21 +17,30 @@ from lychgate_conformance.scenario import Scenario
 
 
 class Kind(enum.StrEnum):
-    """Each kind of interruption, and each group of examples, tests one guarantee."""
+    """A guarantee of a backend, named after the kind of fault or the fixed test that checks it."""
 
     CALLS = "calls"
+    """Calls give the right results without any fault."""
     KILL = "kill"
+    """The store survives the kill of a process."""
     ERROR = "error"
+    """The store survives a system call that fails or is short."""
     PAUSE = "pause"
+    """Other processes may use the store while one is paused within a call."""
     POWER_CUT = "power-cut"
+    """The store survives a power cut."""
     THREADS = "threads"
+    """Several threads may share an open store."""
     FORK = "fork"
+    """An open store works after a fork."""
     SPACE = "space"
+    """The store reclaims the space of removed records."""
     FILES = "files"
+    """The store's files have the promised names and modes, and other files stay untouched."""
 
 
 class Signature(NamedTuple):
-    """A signature names a failure in the same words in every run."""
+    """The identity of a failure, which is the same in every run."""
 
     kind: Kind
     operation: str
@@ -62,15 +71,15 @@ class Trigger(enum.Enum):
 
 @dataclass(frozen=True)
 class Cause:
-    """A cause says what triggers a bug, and in which file."""
+    """What triggers a bug, and in which file."""
 
     trigger: Trigger
     text: str = ""
-    """This sentence says what has happened in the example."""
+    """A sentence that says what has happened in the example."""
     file: str = ""
     """The role of the file, which is the same in every run. `roles.py` explains it."""
     system_call: str = ""
-    """If the place within an operation matters, the worker was held at a call of this name."""
+    """The name of the system call at which the worker was held, if that matters."""
 
     @property
     def title(self) -> str:
@@ -85,87 +94,96 @@ class SuggestedFix:
     crash_states: int
     """The states are those of the scenario in which the bug was found, before it was shrunk."""
     still_bad: int
-    """This many of them fail for another cause."""
+    """The number of those states that fail for another cause."""
 
 
 @dataclass(frozen=True)
 class Finding:
-    """A finding is one way in which a backend breaks a guarantee, with an example."""
+    """One way in which a backend breaks a guarantee, with a counterexample."""
 
     kind: Kind
+    """The guarantee that is broken."""
     operation: str
-    """This method was interrupted, or has not kept its promise."""
+    """The method that was interrupted, or has not kept its promise."""
     effect: Effect
+    """What the bug does to the user."""
     text: str
-    """This says what was lost or came back."""
+    """A description of what went wrong, such as which record was lost."""
     cause: Cause
+    """What triggers the bug, and in which file."""
     name: str
-    """The suite found the bug in the scenario or example of this name."""
+    """The name of the scenario or fixed test in which the suite found the bug."""
     scenario: Scenario | None
-    """This scenario shows the bug. An example has none."""
+    """The scenario that shows the bug, or None for a fixed test."""
     history: tuple[str, ...] = ()
-    """These lines tell the run, call by call."""
+    """The failing run as lines of text, call by call."""
     crashes: int = 0
-    """The failure needs this many power cuts, or kills of the server."""
+    """The number of power cuts, or kills of the server, that the failure needs."""
     fix: SuggestedFix | None = None
+    """The fsyncs that remove the cause, if the suite has found any."""
     file_systems: tuple[str, ...] | None = None
-    """The bug was seen under the models of these file systems. It is None if none was tried."""
+    """The file systems under whose models the bug was seen, or None if none was tried."""
     others: tuple[Signature, ...] = ()
-    """Failures with these signatures seem to have the same cause."""
+    """The signatures of other failures that seem to have the same cause."""
     is_repeatable: bool = True
-    """This is false if the failure did not happen again when the suite tried to shrink it."""
+    """False if the failure did not happen again when the suite tried to shrink it."""
     command: str = ""
-    """This command repeats the failure."""
+    """The shell command that repeats the failure."""
 
     @property
     def signature(self) -> Signature:
+        """The identity of the failure, by which `Options.known` lists it."""
         return Signature(self.kind, self.operation, self.effect, self.cause.title)
 
     @property
     def signatures(self) -> tuple[Signature, ...]:
+        """The finding's own signature, followed by `others`."""
         return (self.signature, *self.others)
 
 
 _WRONG_DATA = (Effect.LOST, Effect.CHANGED, Effect.CAME_BACK, Effect.DUPLICATED)
 
 
-def have_one_cause(one: Finding, other: Finding) -> bool:
+def have_one_cause(failure: Finding, other: Finding) -> bool:
     """Guess whether two failures show the same bug.
 
     Operations share the code that writes a file, and one operation may write files of many names.
     So one trigger is one bug if either the operation or the file is the same.
     """
-    first, second = one.cause, other.cause
+    first, second = failure.cause, other.cause
     if first.trigger is not second.trigger:
         return False
     if first.trigger is Trigger.NOTHING:
-        return one.signature == other.signature
+        return failure.signature == other.signature
     # A record that is not written shows as a loss, a return or a change, depending on what it says.
-    is_data = one.effect in _WRONG_DATA and other.effect in _WRONG_DATA
-    if one.effect != other.effect and (not is_data or first.trigger is Trigger.UNFINISHED_CALL):
+    is_data = failure.effect in _WRONG_DATA and other.effect in _WRONG_DATA
+    if failure.effect != other.effect and (not is_data or first.trigger is Trigger.UNFINISHED_CALL):
         return False
     if first.trigger is Trigger.KILL_BETWEEN_CALLS:
         return True
     is_same_place = first.file == second.file != "" and first.system_call == second.system_call
-    return one.operation == other.operation or is_same_place
+    return failure.operation == other.operation or is_same_place
 
 
 def grouped(failures: Iterable[Finding]) -> list[Finding]:
     """Return one finding for each cause, the worst first. Its example is its simplest failure."""
     groups: list[list[Finding]] = []
     for failure in failures:
-        related = [it for it in groups if any(have_one_cause(failure, other) for other in it)]
-        groups = [it for it in groups if it not in related]
-        groups.append([*(other for it in related for other in it), failure])
+        related = [
+            group for group in groups if any(have_one_cause(failure, other) for other in group)
+        ]
+        groups = [group for group in groups if group not in related]
+        groups.append([*(other for group in related for other in group), failure])
     findings = []
     for group in groups:
         example = min(group, key=_rank)
-        others = {it.signature for it in group} - {example.signature}
+        others = {member.signature for member in group} - {example.signature}
         findings.append(replace(example, others=tuple(sorted(others))))
     return sorted(findings, key=_rank)
 
 
 def _rank(finding: Finding) -> tuple[int, int, int, int, int, str]:
+    """Return a sort key that puts the worst effect first, and then the simplest counterexample."""
     faults = len(finding.scenario.faults) if finding.scenario else 0
     effect, kind = list(Effect).index(finding.effect), list(Kind).index(finding.kind)
     return effect, kind, finding.crashes, faults, len(str(finding.scenario)), finding.name

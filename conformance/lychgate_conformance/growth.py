@@ -1,4 +1,4 @@
-"""Let a store grow until it compacts its files, and make a scenario of that call.
+"""The search for compactions, which grows a store and makes a scenario of each unusual call.
 
 Nobody tells the suite when a store compacts. So it runs each of the model's endless workloads, and
 notes what every call does to files. A call is *rare* if that differs from what the first calls of
@@ -96,12 +96,12 @@ class Growth:
 def is_within(name: str, selection: str) -> bool:
     """Tell whether the option `--scenario` selects a workload or a scenario, or a part of it."""
     pairs = zip(name.split("-"), (selection or GROWTH).split("-"), strict=False)
-    return all(ours == selected for ours, selected in pairs)
+    return all(part == selected for part, selected in pairs)
 
 
 def grow(backend: BackendUnderTest, selection: str, samples: int) -> tuple[Growth, list[Finding]]:
     """Run the workloads. Return their rare calls, and what has gone wrong without any fault."""
-    found: list[RareCall] = []
+    candidates: list[RareCall] = []
     ends, findings, methods = [], [], frozenset[str]()
     for name, workload in backend.model.workloads.items():
         if not is_within(f"{GROWTH}-{name}", selection):
@@ -109,14 +109,14 @@ def grow(backend: BackendUnderTest, selection: str, samples: int) -> tuple[Growt
         run, steps = _run_workload(backend, name, workload, samples * _WORKLOAD_COST_MAX)
         if violation := violation_of(backend, run, new_store(backend)):
             findings.append(finding_of(run, violation, Kind.CALLS, f"{GROWTH}-{name}"))
-        found += _rare_calls(workload, steps)
+        candidates += _rare_calls(workload, steps)
         ends += steps[-1:]
         methods |= {call.method for call in run.history if call.returned}
-    chosen = _sample([rare for rare in found if is_within(rare.name, selection)], samples)
+    chosen = _sample([rare for rare in candidates if is_within(rare.name, selection)], samples)
     rare_calls = tuple(
         replace(rare, is_repeatable=_happens_again(backend, rare)) for rare in chosen
     )
-    left_out = {rare.step.shape for rare in found} - {rare.step.shape for rare in chosen}
+    left_out = {rare.step.shape for rare in candidates} - {rare.step.shape for rare in chosen}
     return Growth(rare_calls, len(left_out), tuple(ends), methods), findings
 
 
@@ -129,16 +129,16 @@ def _run_workload(
     watched = Scenario(workload.before, (Operation(1, FILL, name),), options=workload.options)
     with running(backend, watched) as runner:
         runner.do(workload.before)
-        for count, word in enumerate(workload.operations(), 1):
-            system_calls, moved_bytes = runner.watch(word)
+        for count, operation in enumerate(workload.operations(), 1):
+            system_calls, moved_bytes = runner.watch(operation)
             call = runner.run.history[-1]
             if call.code and (call.code != "unsupported" or call.method in workload.needs):
                 break
-            stored_bytes += word.size
+            stored_bytes += operation.size
             cost += _CALL_S + len(system_calls) * _SYSTEM_CALL_S
-            cost += word.size * _STORED_BYTE_S + moved_bytes * _MOVED_BYTE_S
+            cost += operation.size * _STORED_BYTE_S + moved_bytes * _MOVED_BYTE_S
             shape = _shape(system_calls)
-            steps.append(Step(name, word, call.method, shape, count, stored_bytes, cost))
+            steps.append(Step(name, operation, call.method, shape, count, stored_bytes, cost))
             if cost > cost_max:
                 break
         runner.do(ending(backend))
@@ -150,6 +150,7 @@ def _run_workload(
 
 
 def _shape(system_calls: Sequence[SystemCall]) -> Shape:
+    """Return the set of actions on each file, without the names of the files."""
     actions: defaultdict[str, set[Action]] = defaultdict(set)
     for call in system_calls:
         if call.action is not None:
@@ -158,25 +159,28 @@ def _shape(system_calls: Sequence[SystemCall]) -> Shape:
 
 
 def _rare_calls(workload: Workload, steps: Sequence[Step]) -> Iterator[RareCall]:
-    """Yield the first call of each method with each unusual shape.
+    """Yield the first call of each method with each unusual shape (its actions on files).
 
     If it discards data, also yield the second, because that one meets what the first has left.
     """
     shapes: defaultdict[str, list[Shape]] = defaultdict(list)
     for step in steps:
         shapes[step.method].append(step.shape)
-    usual = {method: mode(own[:_FIRST_CALLS]) for method, own in shapes.items()}
+    usual = {method: mode(method_shapes[:_FIRST_CALLS]) for method, method_shapes in shapes.items()}
     unusual = [step for step in steps if step.shape and step.shape != usual[step.method]]
     seen: Counter[tuple[str, Shape]] = Counter()
-    for place, step in enumerate(unusual):
+    for index, step in enumerate(unusual):
         seen[step.method, step.shape] += 1
         if seen[step.method, step.shape] <= (2 if _discards(step) else 1):
             # A new segment does fewer things than a compaction, so it does not count as the next.
-            later = (one for one in unusual[place + 1 :] if len(one.actions) >= len(step.actions))
+            later = (
+                other for other in unusual[index + 1 :] if len(other.actions) >= len(step.actions)
+            )
             yield RareCall(step, _scenario(workload, steps, step, list(islice(later, 2))))
 
 
 def _discards(step: Step) -> bool:
+    """Tell whether a call truncates, replaces or deletes a file."""
     return not _DISCARDING.isdisjoint(step.actions)
 
 
@@ -204,7 +208,7 @@ def _scenario(
     return Scenario(before, (rare.operation,), after, workload.options)
 
 
-def _sample(found: Sequence[RareCall], samples: int) -> list[RareCall]:
+def _sample(candidates: Sequence[RareCall], samples: int) -> list[RareCall]:
     """Return the cheapest call of each shape, and then other cheap calls that discard data.
 
     Among those, each pair of a method and a shape comes at most twice, and in only one workload.
@@ -212,7 +216,7 @@ def _sample(found: Sequence[RareCall], samples: int) -> list[RareCall]:
     firsts: dict[Shape, RareCall] = {}
     workloads: dict[tuple[str, Shape], str] = {}
     others = []
-    for rare in sorted(found, key=lambda rare: rare.step.cost):
+    for rare in sorted(candidates, key=lambda rare: rare.step.cost):
         step = rare.step
         workload = workloads.setdefault((step.method, step.shape), step.workload)
         if step.shape not in firsts:
@@ -225,6 +229,7 @@ def _sample(found: Sequence[RareCall], samples: int) -> list[RareCall]:
 
 
 def _happens_again(backend: BackendUnderTest, rare: RareCall) -> bool:
+    """Tell whether a rare call does the same to the files when its workload is run again."""
     system_calls: list[SystemCall] = []
     with running(backend, rare.scenario) as runner:
         runner.do(rare.scenario.before)

@@ -1,4 +1,4 @@
-"""Tell a run call by call, for the example of a finding."""
+"""The text of a history, call by call, for the counterexample of a finding."""
 
 from __future__ import annotations
 
@@ -24,27 +24,33 @@ _OUTCOMES = {
 
 def history_lines(run: Run, last: Call | None = None) -> list[str]:
     """Return the last lines of a run, up to the end of the call `last`."""
-    lines = list(_lines(run, [it for it in run.history if last is None or it.begun <= last.ended]))
+    lines = list(
+        _lines(run, [call for call in run.history if last is None or call.begun <= last.ended])
+    )
     if len(lines) <= _LINES_MAX:
         return lines
     return [f"({len(lines) - _LINES_MAX} earlier lines)", *lines[-_LINES_MAX:]]
 
 
 def _lines(run: Run, calls: Sequence[Call]) -> Iterator[str]:
+    """Yield a line for each supported call, and below it a line for each of its faults."""
     for call in calls:
         if call.code != "unsupported":
             yield f"{call.operation}{_reply(call)}"
-        yield from (f"  {fault_text(hit)}" for hit in run.injected if hit.call is call)
+        yield from (
+            f"  {fault_text(injected)}" for injected in run.injected if injected.call is call
+        )
 
 
-def fault_text(hit: InjectedFault) -> str:
+def fault_text(injected: InjectedFault) -> str:
     """Say what a fault has done."""
-    others = " ".join(map(str, hit.fault.concurrent_operations))
+    others = " ".join(map(str, injected.fault.concurrent_operations))
     pause = f"waits while others begin {others}, and then " if others else ""
-    return f"{hit.system_call} {pause}{_OUTCOMES[hit.fault.kind]}"
+    return f"{injected.system_call} {pause}{_OUTCOMES[injected.fault.kind]}"
 
 
 def _reply(call: Call) -> str:
+    """Format the outcome of a call as the end of its line."""
     if call.reply is None:
         return " -> no reply"
     if call.code:
@@ -58,6 +64,6 @@ def _brief(result: Json) -> str:
         more = ["…"] if len(result) > _RECORDS_MAX else []
         return f"[{', '.join([*map(_brief, result[:_RECORDS_MAX]), *more])}]"
     if isinstance(result, dict):
-        names = [it for it in ("task_id", "result", "seq", "state") if it in result]
-        return " ".join(_brief(result[it]) for it in names)
+        names = [name for name in ("task_id", "result", "seq", "state") if name in result]
+        return " ".join(_brief(result[name]) for name in names)
     return short(result, 40) if isinstance(result, str) else json.dumps(result)

@@ -1,10 +1,10 @@
-"""This is the one way to disturb a backend: a gate before its system calls.
+"""Fault injection at the system calls of a backend.
 
-The gate is a seccomp filter (seccomp_unotify(2)). The kernel holds each watched call of any thread
-until we answer. So one mechanism counts calls, pauses a worker, kills it, makes a call fail, and
-makes a call short.
+The injector is a seccomp filter (seccomp_unotify(2)). The kernel holds each watched call of any
+thread until we respond. So one mechanism counts calls, pauses a worker, kills it, makes a call
+fail, and makes a call short.
 
-The gate does only what Linux does. A read or a write ends early only between two pages, and a
+The injector does only what Linux does. A read or a write ends early only between two pages, and a
 connection that loses a message is really closed.
 
 strace could inject errors too, but it counts the calls of each thread separately, and SIGSTOP would
@@ -38,13 +38,17 @@ from lychgate_conformance.scenario import FaultKind
 
 _UNWATCHED = ("close", "fstat", "mmap")
 """Runtimes make these calls all the time, and holding each would make every run slow."""
-_WATCHED = {number: it for number, it in syscalls.numbers().items() if it[0] not in _UNWATCHED}
+_WATCHED = {
+    number: (name, files)
+    for number, (name, files) in syscalls.numbers().items()
+    if name not in _UNWATCHED
+}
 _READS = ("read", "pread64", "readv", "preadv")
 _WRITES = ("write", "pwrite64", "writev", "pwritev")
 _OPEN_FLAGS = {"open": 1, "openat": 2}
-"""This argument of a call holds the flags with which it opens a file."""
+"""For each call that opens a file, the index of the argument with the flags."""
 _LOCK_COMMANDS = (5, 6, 7, 36, 37, 38)
-"""These are F_GETLK to F_SETLKW, and their forms for open file descriptions."""
+"""F_GETLK to F_SETLKW, and their forms for open file descriptions."""
 _NEEDS_ROOM = (*_WRITES, "open", "openat", "mkdir", "mkdirat", "fallocate")
 _IOVEC = struct.Struct("QQ")
 _SET_FLAGS, _SYNC_WAKE_UP = 0x40082104, 1
@@ -61,15 +65,15 @@ CONNECTION = "the connection"
 
 
 def install(channel: socket.socket) -> None:
-    """Put a gate before the system calls of this process, and send it over the channel.
+    """Install the seccomp filter in this process, and send its descriptor over the channel.
 
-    A thread that is older than the filter sends the gate, because any other thread would be held
+    A thread that is older than the filter does the sending, because any other thread would be held
     in the very call that sends it.
     """
-    made: queue.SimpleQueue[tuple[bytes, list[int]]] = queue.SimpleQueue()
+    outbox: queue.SimpleQueue[tuple[bytes, list[int]]] = queue.SimpleQueue()
 
     def send() -> None:
-        text, fds = made.get()
+        text, fds = outbox.get()
         socket.send_fds(channel, [text], fds)
         for fd in fds:
             os.close(fd)
@@ -77,20 +81,20 @@ def install(channel: socket.socket) -> None:
     sender = threading.Thread(target=send)
     sender.start()
     try:
-        made.put((b"-", [seccomp.listener(list(_WATCHED))]))
+        outbox.put((b"-", [seccomp.listener(list(_WATCHED))]))
     except OSError as error:
-        made.put((str(error).encode(), []))
+        outbox.put((str(error).encode(), []))
     sender.join()
 
 
 def check_machine() -> None:
-    """Raise NotTested unless this kind of machine can have a gate."""
+    """Raise NotTested unless this kind of machine supports fault injection."""
     if sys.platform != "linux" or not _WATCHED:
         raise NotTested("the suite can hold system calls only on Linux, on x86-64, ARM64 or RISC-V")
 
 
 def take(channel: socket.socket) -> int:
-    """Return the gate that `install` has sent. Raise NotTested if the kernel has refused one."""
+    """Return the descriptor that `install` has sent. Raise NotTested if the kernel has refused."""
     text, fds, _, _ = socket.recv_fds(channel, 1000, 1)
     if not fds:
         raise NotTested(
@@ -131,16 +135,16 @@ def _action(name: str, path: str, open_flags: int) -> Action | None:
 
 @dataclass(frozen=True)
 class SystemCall:
-    """This describes a system call on the store, and says which faults are possible at it."""
+    """A system call on the store, and the faults that are possible at it."""
 
     name: str
     path: str
-    """This is the path of its file in the run's directory, or `CONNECTION`."""
+    """The path of its file in the run's directory, or `CONNECTION`."""
     changes: bool
-    """It may change what a crash leaves."""
+    """Whether it may change what a crash leaves."""
     can_fail: bool
     cuts: tuple[FaultKind, ...] = ()
-    """It can be short in these ways."""
+    """The ways in which it can be a short read or a short write."""
     action: Action | None = None
 
     def __str__(self) -> str:
@@ -148,7 +152,7 @@ class SystemCall:
 
 
 class Held:
-    """A system call waits at the gate until `go`, `fail` or `shorten` is called."""
+    """A system call that the kernel holds until `go`, `fail`, `shorten` or `disconnect`."""
 
     def __init__(self, call: listener.HeldCall) -> None:
         self._call, self.thread, self._args = call, call.tid, call.args
@@ -156,17 +160,20 @@ class Held:
         self.name, self._files = _WATCHED[call.number]
 
     def on_files(self, directory: Path, with_cuts: bool) -> SystemCall | None:
-        """Describe the call if it uses a file below this directory. Its cuts are slow to find."""
+        """Describe the call if it uses a file below this directory, or else return None.
+
+        `with_cuts` also finds out whether the call can be short, which is slow.
+        """
         if self.name == "fcntl" and self._args[1] not in _LOCK_COMMANDS:
             return None
         try:
-            named = procfs.paths(self.thread, self._files, self._args)
+            paths = procfs.paths(self.thread, self._files, self._args)
         except PermissionError:
             raise NotTested(_NO_ACCESS) from None
         except OSError:  # The thread has ended, or has passed a bad address.
             return None
-        below = f"{directory}/"
-        inside = [it[len(below) :] or "." for it in named if f"{it}/".startswith(below)]
+        prefix = f"{directory}/"
+        inside = [path[len(prefix) :] or "." for path in paths if f"{path}/".startswith(prefix)]
         if not inside:
             return None
         flags = self._args[_OPEN_FLAGS[self.name]] if self.name in _OPEN_FLAGS else os.O_CREAT
@@ -174,7 +181,7 @@ class Held:
         # Linux does not fail to release a lock, and `fcntl` may be doing that.
         unlocks = self.name == "fcntl" or (self.name == "flock" and self._args[1] & fcntl.LOCK_UN)
         cuts = tuple(self._short_lengths()) if with_cuts else ()
-        action = _action(self.name, below + inside[-1], flags) if changes else None
+        action = _action(self.name, prefix + inside[-1], flags) if changes else None
         return SystemCall(self.name, inside[-1], changes, not unlocks, cuts, action)
 
     def on_connection(self) -> SystemCall | None:
@@ -194,7 +201,7 @@ class Held:
         number = errno.ENOSPC if is_lasting and self.name in _NEEDS_ROOM else errno.EIO
         self._call.answer((0, -number, 0))
 
-    # --- connections ----------------------------------------------------------------------------
+    # --- connections ------------------------------------------------------------------------------
 
     def wait_for_server(self) -> None:
         """Before a receive, wait until the server has replied.
@@ -208,12 +215,12 @@ class Held:
     def disconnect(self) -> None:
         """End the connection. A send loses its request, and a receive loses the server's reply."""
         self.wait_for_server()
-        with socket.socket(fileno=procfs.duplicate(self.thread, self._fd)) as ours:
+        with socket.socket(fileno=procfs.duplicate(self.thread, self._fd)) as connection:
             with suppress(OSError):  # There is nothing more to read.
-                while ours.recv(1 << 16, socket.MSG_DONTWAIT):
+                while connection.recv(1 << 16, socket.MSG_DONTWAIT):
                     continue
             with suppress(OSError):  # The server has closed it first.
-                ours.shutdown(socket.SHUT_RDWR)
+                connection.shutdown(socket.SHUT_RDWR)
         if self.name in ("write", "sendto"):  # The kernel takes the bytes before it knows.
             self._call.answer((self._args[2], 0, 0))
         else:
@@ -228,29 +235,29 @@ class Held:
             if not length:  # Another worker has changed the file since the call was described.
                 self.go()
             elif self.name in _READS:
-                self._read_only(length)
+                self._short_read(length)
             else:
-                self._write_only(length)
+                self._short_write(length)
         except PermissionError:
             raise NotTested(_NO_ACCESS) from None
 
-    def _write_only(self, length: int) -> None:
+    def _short_write(self, length: int) -> None:
         """Lower the worker's limit on file sizes for one call, so that the kernel ends it there."""
         start, _ = self._start_and_size()
-        usual = resource.prlimit(self.thread, resource.RLIMIT_FSIZE)
+        old_limits = resource.prlimit(self.thread, resource.RLIMIT_FSIZE)
         process = procfs.process_of(self.thread)
-        resource.prlimit(process, resource.RLIMIT_FSIZE, (start + length, usual[1]))
+        resource.prlimit(process, resource.RLIMIT_FSIZE, (start + length, old_limits[1]))
         self.go()
-        # No other write meets the limit, because each waits at the gate until we return.
+        # No other write meets the limit, because each waits at the injector until we return.
         deadline = time.monotonic() + _WRITE_S
         with suppress(FileNotFoundError, ProcessLookupError):  # The thread has ended.
             while procfs.is_thread_working(self.thread) and time.monotonic() < deadline:
                 time.sleep(0.0001)
         with suppress(ProcessLookupError):
-            resource.prlimit(process, resource.RLIMIT_FSIZE, usual)
+            resource.prlimit(process, resource.RLIMIT_FSIZE, old_limits)
 
-    def _read_only(self, length: int) -> None:
-        """Read on behalf of the worker, because the gate cannot change the arguments of a call."""
+    def _short_read(self, length: int) -> None:
+        """Read `length` bytes for the worker, because seccomp cannot change a call's arguments."""
         if self.name.startswith("p"):
             data = procfs.read(f"/proc/{self.thread}/fd/{self._fd}", length, self._args[3])
         else:
@@ -300,6 +307,7 @@ class Held:
 
     @contextmanager
     def _descriptor(self) -> Iterator[int]:
+        """Yield a duplicate of the worker's file descriptor that this call uses."""
         fd = procfs.duplicate(self.thread, self._fd)
         try:
             yield fd
@@ -307,7 +315,7 @@ class Held:
             os.close(fd)
 
 
-def next_held(gate: int) -> Held | None:
-    """Return the call that waits at a gate, or None if its thread has ended meanwhile."""
-    call = listener.receive(gate)
+def next_held(injector_fd: int) -> Held | None:
+    """Return the next call that an injector holds, or None if its thread has ended meanwhile."""
+    call = listener.receive(injector_fd)
     return None if call is None else Held(call)

@@ -1,4 +1,4 @@
-"""The options of a run say which part of the suite to run, and how large its samples are."""
+"""The options that select a part of the suite, and the size of its samples."""
 
 from __future__ import annotations
 
@@ -10,22 +10,23 @@ from lychgate_conformance.finding import Signature
 
 @dataclass(frozen=True)
 class Options:
-    """Without any option, a run is the whole run."""
+    """The settings of one run of the suite. The defaults select the whole suite."""
 
     kinds: Sequence[str] = ()
-    """Only these kinds are tried. If this is empty, all are."""
+    """The values of `Kind` to try. If this is empty, all are tried."""
     scenario: str = ""
-    """Only this scenario runs. It is a text, a name, or several names separated by commas."""
+    """The only scenario to run, as its text, its name, or several names separated by commas."""
     samples: int = 1
-    """This multiplies the random scenarios, and the limits for faults and crash states."""
+    """A factor of at least 1 for the numbers of random scenarios, faults and crash states."""
     seed: int = 0
+    """The seed of the random scenarios and of the samples."""
     model: str = "portable"
-    """Power cuts follow this file-system model: portable, ext4, xfs or btrfs."""
+    """The file-system model for power cuts, which is `portable`, `ext4`, `xfs` or `btrfs`."""
     known: Mapping[Signature, str] = field(default_factory=dict)
-    """These failures do not fail the run. Each has a reason."""
+    """The expected failures, each with its reason. They do not fail the run."""
     jobs: int = 1
-    """This many processes play scenarios at a time."""
+    """The number of processes that run scenarios at a time."""
     fail_fast: bool = False
-    """The run ends at the first failure that is not known."""
+    """Whether the run ends at the first failure that is not known."""
     shrinks: bool = True
-    """Each finding is shrunk, and gets its fix and its file systems."""
+    """Whether each finding is shrunk, and gets its suggested fix and its file systems."""

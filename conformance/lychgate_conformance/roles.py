@@ -1,4 +1,4 @@
-"""The role of a file names it in the same words in every run, so that failures can be compared.
+"""The roles of files: names that are the same in every run, so that failures can be compared.
 
 A store may put a process id, a time or random letters into a name, and no pattern finds them all.
 So a path stands for itself only if two new stores both have it. Any other file is known by the
@@ -28,7 +28,7 @@ class Roles:
         self._roles = {path: path for path in fixed_paths}
 
     def note_new_files(self, directory: Path, operation: str) -> None:
-        """Charge the files that are new in the directory to an operation that has just ended."""
+        """Attribute the new files in the directory to an operation that has just ended."""
         for path in paths_below(directory) - self._roles.keys():
             self._roles[path] = self.of(path, operation)
 

@@ -1,11 +1,11 @@
-"""This is the one language of the suite. Every test is a `Scenario`, which is one line of text.
+"""The language of the suite, in which a test is a `Scenario` of one line of text.
 
     fsync_frequency=3600 task:a 2/dead:b*200 | drop:b @3:go(2/list) @5:kill | pending
     option               before                during, with two faults       after
 
-A *word* is one call. `2/dead:b*200` lets worker 2 add the dead task `b` with 200 bytes, and
+An *operation* is one call. `2/dead:b*200` lets worker 2 add the dead task `b` with 200 bytes, and
 `list,limit=3` sets a field of the request. The model of the backend says which verbs there are. A
-worker opens the store by itself before a word that needs it, and `exit` and `kill` end its process.
+worker opens the store by itself when it needs to, and `exit` and `kill` end its process.
 `fill:tasks*300` stands for the first 300 calls of the model's workload `tasks`, and
 `fill:tasks*20,skip=300` for the next 20.
 
@@ -23,45 +23,47 @@ from dataclasses import dataclass, field
 from typing import Any
 
 Json = Any
-"""`json` takes and returns such values. No static type describes them better."""
+"""A value that `json` takes or returns. No static type describes it better."""
 
 FILL = "fill"
 
-_WORD = re.compile(r"(?:([1-9])/)?([a-z]+)(?::([\w+-]+))?(?:\*(\d+))?((?:,\w+=[\w.+-]+)*)")
+_OPERATION = re.compile(r"(?:([1-9])/)?([a-z]+)(?::([\w+-]+))?(?:\*(\d+))?((?:,\w+=[\w.+-]+)*)")
 _FAULT = re.compile(r"@([1-9]\d*):([a-z]+)(?:\(([^()]*)\))?")
 _OPTION = re.compile(r"(?<!\S)(\w+)=(\S+)")
 
 
 @dataclass(frozen=True)
 class Operation:
-    """A word is one operation of one worker."""
+    """One step of one worker, such as `2/dead:b*200`."""
 
     worker: int
     verb: str
     key: str = ""
     size: int = 0
     fields: tuple[tuple[str, str], ...] = ()
-    """These replace fields of the usual request. Each value is JSON, or the name of a value."""
+    """Overrides for fields of the request. Each value is JSON, or the name of a value."""
 
     def values(self, named: Mapping[str, Json]) -> dict[str, Json]:
         """Return the fields with their values. `named` has the values that are hard to type."""
-        return {name: named[it] if it in named else json.loads(it) for name, it in self.fields}
+        return {
+            name: named[text] if text in named else json.loads(text) for name, text in self.fields
+        }
 
     def __str__(self) -> str:
-        who = f"{self.worker}/" if self.worker > 1 else ""
+        worker = f"{self.worker}/" if self.worker > 1 else ""
         key = f":{self.key}" if self.key else ""
         size = f"*{self.size}" if self.size else ""
         fields = "".join(f",{name}={value}" for name, value in self.fields)
-        return f"{who}{self.verb}{key}{size}{fields}"
+        return f"{worker}{self.verb}{key}{size}{fields}"
 
 
 Operations = tuple[Operation, ...]
 
 
 class FaultKind(enum.StrEnum):
-    """This says how a held system call goes on."""
+    """What happens to a system call that the injector holds."""
 
-    GO = "go"
+    GO = "go"  # The call proceeds, so the fault is only a pause.
     SHORT = "short"  # The call moves only a part of its bytes.
     ALMOST = "almost"  # An append moves all its bytes but the last.
     FAIL = "fail"
@@ -71,7 +73,11 @@ class FaultKind(enum.StrEnum):
 
 @dataclass(frozen=True)
 class Fault:
-    """Worker 1 is held before its system call number `at`, while other workers do `meanwhile`."""
+    """A kill, a pause or an injected error at one system call of worker 1.
+
+    The worker is held before that call while other workers run `concurrent_operations`. Then `kind`
+    decides what happens to the call. System calls are numbered from 1.
+    """
 
     system_call_number: int
     kind: FaultKind
@@ -85,13 +91,13 @@ class Fault:
 
 @dataclass(frozen=True)
 class Scenario:
-    """The system calls of worker 1 are numbered, and can be struck, in the words of `during`."""
+    """A test case. Its faults are injected into worker 1 in the middle part, which is `during`."""
 
     before: Operations
     during: Operations = ()
     after: Operations = ()
     options: Mapping[str, Json] = field(default_factory=dict)
-    """Every worker opens the store with these options."""
+    """The options with which every worker opens the store."""
     faults: tuple[Fault, ...] = ()
 
     def __str__(self) -> str:
@@ -109,9 +115,9 @@ class Workload:
     before: Operations
     operations: Callable[[], Iterator[Operation]]
     after: Operations
-    """These follow an interrupted compaction. They restart the store, read it, and change it."""
+    """The operations after an interrupted compaction, which restart, read and change the store."""
     needs: frozenset[str]
-    """Without one of these methods, the store would not grow, or would keep every record."""
+    """The methods without which the store would not grow, or would keep every record."""
     options: Mapping[str, Json] = field(default_factory=dict)
 
 
@@ -120,15 +126,15 @@ def _text(items: tuple[object, ...]) -> str:
 
 
 def parse_operations(text: str) -> Operations:
-    """Parse words that are separated by spaces. Raise ValueError for anything else."""
-    return tuple(map(_word, text.split()))
+    """Parse operations that are separated by spaces. Raise ValueError for anything else."""
+    return tuple(map(_parse_operation, text.split()))
 
 
-def _word(text: str) -> Operation:
-    found = _WORD.fullmatch(text)
-    if found is None:
-        raise ValueError(f"{text!r} is not a word such as task:a or 2/dead:b*200")
-    worker, verb, key, size, fields = found.groups(default="")
+def _parse_operation(text: str) -> Operation:
+    match = _OPERATION.fullmatch(text)
+    if match is None:
+        raise ValueError(f"{text!r} is not an operation such as task:a or 2/dead:b*200")
+    worker, verb, key, size, fields = match.groups(default="")
     pairs = tuple(re.findall(r",(\w+)=([^,]+)", fields))
     return Operation(int(worker or 1), verb, key, int(size or 0), pairs)
 
@@ -141,10 +147,10 @@ def scenario(text: str) -> Scenario:
     before, during, after = parts
     options = {name: json.loads(value) for name, value in _OPTION.findall(before)}
     faults = tuple(
-        Fault(int(at), FaultKind(then), parse_operations(meanwhile))
-        for at, then, meanwhile in _FAULT.findall(during)
+        Fault(int(number), FaultKind(kind), parse_operations(concurrent))
+        for number, kind, concurrent in _FAULT.findall(during)
     )
-    if any(word.worker == 1 for fault in faults for word in fault.concurrent_operations):
+    if any(operation.worker == 1 for fault in faults for operation in fault.concurrent_operations):
         raise ValueError("worker 1 is held during a fault, so only other workers can act")
     before, during = _OPTION.sub("", before), _FAULT.sub("", during)
     return Scenario(

@@ -1,4 +1,4 @@
-"""A `BackendUnderTest` is the backend under test, with its model and its idle workers.
+"""The backend under test, with its model and its pool of idle workers.
 
 Starting a process is the largest cost of a run, so a worker that has closed its store serves the
 next run.
@@ -26,7 +26,7 @@ from lychgate_conformance.errors import AdapterError, UsageError
 from lychgate_conformance.models import model_for
 
 _PRELOADED = ("pickle", "secrets", "sqlite3", "uuid", "lychgate")
-"""These modules are safe to fork, and slow to import in every worker."""
+"""The modules that are safe to fork, and slow to import in every worker."""
 _OPENS_MAX = 200
 """A worker retires after this many stores, so that a slow leak is not blamed on a random run."""
 _UNREAPED_MAX = 8
@@ -34,23 +34,27 @@ _UNREAPED_MAX = 8
 
 @dataclass(frozen=True)
 class Target:
-    """A target is the backend that the user has named."""
+    """The backend to test, and the way to start it."""
 
     program: Program
-    """This is a built-in name, `module:factory`, a factory, or the command of an adapter."""
+    """A built-in name, the import path of a factory, a factory, or the command of an adapter.
+
+    An import path has the form ``package.module:factory``. A command is a tuple of arguments.
+    """
     capabilities: Mapping[str, object] = field(default_factory=dict)
-    """These override what the backend declares."""
+    """Values that override what the backend declares, by the field names of `Capabilities`."""
     server: ServerCommand | None = None
-    """The suite starts this server, which holds the store."""
+    """The server that holds the store, if the suite is to start and crash it."""
     call_limit_s: float = CALL_LIMIT_S
+    """The time limit of one call in seconds, after which the backend is taken to hang."""
     directory: Path | None = None
-    """The stores are created below this directory. By default they are in memory."""
+    """The directory below which the stores are created. By default they are in memory."""
     named_by: tuple[str, ...] = ()
-    """If `program` does not say how a command line names the backend, these arguments do."""
+    """The arguments that name the backend on a command line, if `program` does not give them."""
 
     @property
     def arguments(self) -> tuple[str, ...]:
-        """Return the arguments that name the backend. They must end a command line."""
+        """The arguments that name the backend. They must end a command line."""
         program = self.program
         if isinstance(program, tuple):
             return self.named_by or ("--", *program)
@@ -60,19 +64,22 @@ class Target:
 
     @property
     def name(self) -> str:
-        return shlex.join(it for it in self.arguments if it not in ("--", "--mutant"))
+        """The name of the backend in reports."""
+        return shlex.join(
+            argument for argument in self.arguments if argument not in ("--", "--mutant")
+        )
 
 
 class BackendUnderTest:
-    """This holds what the suite knows about a backend, and hands out its workers."""
+    """A backend's capabilities and model, and the pool of its worker processes."""
 
     def __init__(self, target: Target, scratch: Path) -> None:
-        """Greet the backend. Raise AdapterError or UsageError if it cannot be tested."""
+        """Ask a worker for the capabilities. Raise AdapterError or UsageError if that fails."""
         self.target, self.scratch = target, scratch
         self.server: ServerPlace | None = None
         """While this is set, each run starts the server here, and records the server's files."""
         self.fixed_paths: set[str] = set()
-        """Every new store has these paths, so nothing in them is random."""
+        """The paths that every new store has, so that nothing in them is random."""
         self.queue: QueueCheck | None = None
         """What `Queue` makes of a task store in Python, once the suite has opened one."""
         self._program = target.program
@@ -99,13 +106,13 @@ class BackendUnderTest:
             self._program = resolve(target.program)
 
     def worker(self, with_injector: bool = False, boot: int = 0) -> Worker:
-        """Return a worker that has no store open.
+        """Return a worker that has no store open, and sees the boot id after `boot` power cuts.
 
         The oldest comes first, as in a run with new processes. A store may sort its files by
         process id, and a finding must repeat by itself.
         """
         idle = self._idle[with_injector, boot]
-        idle.sort(key=lambda it: -it.pid)
+        idle.sort(key=lambda worker: -worker.pid)
         return (
             idle.pop()
             if idle

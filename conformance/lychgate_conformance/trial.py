@@ -1,6 +1,6 @@
-"""A trial plays one scenario, judges it, and turns what is wrong into findings.
+"""Trials, each of which runs one scenario, checks it, and turns violations into findings.
 
-A failure is charged to the weakest interruption that still shows it. So a backend that miscounts is
+A failure is attributed to the weakest fault that still shows it. So a backend that miscounts is
 not said to lose data in a kill, only because a kill was part of the scenario.
 """
 
@@ -23,54 +23,58 @@ from lychgate_conformance.scenario import FaultKind, Operation, Operations, Scen
 from lychgate_conformance.target import BackendUnderTest
 
 _CRASH_STATES = 30
-"""This many crash states of a run come on top of the simple ones. A server gets only these."""
+"""The number of a run's crash states on top of the simple ones. A server gets only these."""
 _CRASH_STATES_AGAIN = 6
-"""A run with a fault, and a recovery, get this many."""
+"""The same number for a run with a fault, and for a recovery."""
 _CRASH_STATES_OF_ONE_CALL = 500
 """A scenario that ends with its one interrupted call gets enough for every torn write."""
 
 
 @dataclass
 class Trial:
-    """This holds what one scenario has shown."""
+    """The run of one scenario, and its findings."""
 
     run: Run
     findings: list[Finding] = field(default_factory=list)
     bad_states: dict[int, BadState] = field(default_factory=dict)
-    """This maps the place of a finding to its crash state, if it has one."""
+    """The crash state of each finding that has one, by the finding's index."""
     crash_states: int = 0
     has_assumed: bool = False
-    """The trial has assumed an fsync that an earlier one found to be missing."""
+    """Whether the trial has assumed an fsync that an earlier one found to be missing."""
 
 
 def kind_of(scenario: Scenario) -> Kind:
-    """Return the kind of interruption that a scenario contains."""
-    thens = {it.kind for it in scenario.faults}
-    if any(it.concurrent_operations for it in scenario.faults):
+    """Return the kind of fault that a scenario contains."""
+    fault_kinds = {fault.kind for fault in scenario.faults}
+    if any(fault.concurrent_operations for fault in scenario.faults):
         return Kind.PAUSE
-    if FaultKind.KILL in thens or (not thens and scenario != without_kills(scenario)):
+    if FaultKind.KILL in fault_kinds or (not fault_kinds and scenario != without_kills(scenario)):
         return Kind.KILL
-    return Kind.ERROR if thens else Kind.CALLS
+    return Kind.ERROR if fault_kinds else Kind.CALLS
 
 
 def without_kills(scenario: Scenario) -> Scenario:
-    """Let each process that a word kills exit normally."""
+    """Return the scenario with a normal `exit` in place of each operation `kill`."""
 
-    def gently(words: Operations) -> Operations:
-        return tuple(replace(it, verb="exit") if it.verb == "kill" else it for it in words)
+    def with_exits(operations: Operations) -> Operations:
+        return tuple(
+            replace(operation, verb="exit") if operation.verb == "kill" else operation
+            for operation in operations
+        )
 
-    before, during, after = map(gently, (scenario.before, scenario.during, scenario.after))
+    before, during, after = map(with_exits, (scenario.before, scenario.during, scenario.after))
     return replace(scenario, before=before, during=during, after=after)
 
 
 def new_store(backend: BackendUnderTest) -> States:
+    """Return the initial states of the model, which are only that of an empty store."""
     return frozenset([backend.model.empty])
 
 
 def try_history(
     backend: BackendUnderTest, name: str, scenario: Scenario, records: bool = False
 ) -> Trial:
-    """Play a scenario, and judge its history."""
+    """Run a scenario and check its history. If weaker faults also fail, report their findings."""
     run = run_scenario(backend, scenario, records=records)
     violation = violation_of(backend, run, new_store(backend))
     if violation is None:
@@ -83,18 +87,20 @@ def try_history(
 
 def _weaker(backend: BackendUnderTest, scenario: Scenario) -> Iterator[Scenario]:
     """Yield scenarios with less interruption, the weakest first."""
-    others = tuple(word for fault in scenario.faults for word in fault.concurrent_operations)
+    others = tuple(
+        operation for fault in scenario.faults for operation in fault.concurrent_operations
+    )
     if kind_of(scenario) is Kind.CALLS:
         return
     yield without_kills(replace(scenario, faults=(), after=others + scenario.after))
     if others:
         yield without_kills(replace(scenario, faults=(), before=scenario.before + others))
-        alone = (
-            replace(it, concurrent_operations=())
-            for it in scenario.faults
-            if it.kind is not FaultKind.GO
+        without_pauses = (
+            replace(fault, concurrent_operations=())
+            for fault in scenario.faults
+            if fault.kind is not FaultKind.GO
         )
-        if faults := tuple(alone):
+        if faults := tuple(without_pauses):
             yield replace(scenario, faults=faults, after=others + scenario.after)
     elif scenario.faults and backend.capabilities.survives_process_kill:
         # A fault may only have ended a process that kept acknowledged changes in memory.
@@ -103,25 +109,30 @@ def _weaker(backend: BackendUnderTest, scenario: Scenario) -> Iterator[Scenario]
 
 
 def finding_of(run: Run, violation: Violation, kind: Kind, name: str) -> Finding:
-    """Return the finding for a bad history. It names the operation that was struck, if one was."""
+    """Return the finding for a violation. It names the operation that got a fault, if one did."""
     operation, cause = violation.operation, Cause(Trigger.NOTHING)
     if run.injected:
-        hit = run.injected[0]
+        injected = run.injected[0]
         if kind is Kind.PAUSE:
             trigger = Trigger.RACE
         elif (
-            hit.fault.kind in (FaultKind.SHORT, FaultKind.ALMOST)
-            and "write" in hit.system_call.name
+            injected.fault.kind in (FaultKind.SHORT, FaultKind.ALMOST)
+            and "write" in injected.system_call.name
         ):
             trigger = Trigger.UNFINISHED_WRITE
         else:
             trigger = Trigger.UNFINISHED_CALL
-        text = f"In {hit.call.method}, {'; later, '.join(map(fault_text, run.injected))}."
-        place = "" if trigger is Trigger.UNFINISHED_WRITE else hit.system_call.name
-        # A lasting failure faults several operations, of which only one may be at fault.
-        is_struck = any(it.is_faulted and it.method == operation for it in run.history)
-        operation = operation if is_struck else hit.call.method
-        cause = Cause(trigger, text, run.roles.of(hit.system_call.path, hit.call.method), place)
+        text = f"In {injected.call.method}, {'; later, '.join(map(fault_text, run.injected))}."
+        system_call = "" if trigger is Trigger.UNFINISHED_WRITE else injected.system_call.name
+        # A lasting failure affects several operations, of which only one may have the bug.
+        is_faulted = any(call.is_faulted and call.method == operation for call in run.history)
+        operation = operation if is_faulted else injected.call.method
+        cause = Cause(
+            trigger,
+            text,
+            run.roles.of(injected.system_call.path, injected.call.method),
+            system_call,
+        )
     elif kind is Kind.KILL:
         cause = Cause(Trigger.KILL_BETWEEN_CALLS, "A worker is killed between two calls.")
     history = tuple(history_lines(run, violation.call))
@@ -138,13 +149,13 @@ def try_crashes(
     options: Options,
     patterns: Collection[MissingSyncPattern] = (),
     is_enough: Callable[[Finding], bool] = lambda _: False,
-    most: int = 0,
+    first_states_max: int = 0,
 ) -> Trial:
-    """Play a scenario, and judge its history and its crash states.
+    """Run a scenario, and judge its history and its crash states.
 
     The crash is a power cut or, for the kind `kill`, a kill of the backend's server. The search
-    assumes the fsyncs that `patterns` lack, and ends at a finding that is enough. `most` replaces
-    the usual number of crash states.
+    assumes the missing fsyncs of `patterns`, and ends at a finding for which `is_enough` is true.
+    `first_states_max` replaces the usual number of states of the first crash.
     """
     trial = try_history(backend, name, scenario, records=True)
     if trial.findings:
@@ -168,8 +179,8 @@ def try_crashes(
         trial.crash_states += crashes.tried
         return False
 
-    most = most or crash_states_max(backend, scenario, options)
-    if search(first, most) or scenario.faults or backend.server is not None:
+    first_states_max = first_states_max or crash_states_max(backend, scenario, options)
+    if search(first, first_states_max) or scenario.faults or backend.server is not None:
         return trial
     # The power may fail again while the store recovers, which is most likely to write after a loss.
     for cut in sorted(first.good, key=_damage, reverse=True)[: options.samples]:
@@ -182,6 +193,7 @@ def try_crashes(
 
 
 def _damage(cut: Cut) -> tuple[bool, int, int]:
+    """Return a sort key that grows with what a crash state has torn or lost."""
     return cut.tear is not None, len(cut.lost), -cut.at
 
 
@@ -194,17 +206,18 @@ def crash_states_max(backend: BackendUnderTest, scenario: Scenario, options: Opt
 
 
 def _finding_in(bad: BadState, kind: Kind, name: str, scenario: Scenario) -> Finding:
+    """Return the finding for a bad crash state, with the history before and after the crash."""
     violation, recovery = bad.violation, bad.crashes.recover(bad.cut)
     history = (*bad.crashes.describe(bad.cut), *history_lines(recovery, violation.call))
-    about = bad.operation, violation.effect, violation.text, bad.cause
+    details = bad.operation, violation.effect, violation.text, bad.cause
     return Finding(
-        kind, *about, name, scenario, history, crashes=1 if bad.crashes.earlier is None else 2
+        kind, *details, name, scenario, history, crashes=1 if bad.crashes.earlier is None else 2
     )
 
 
 def _check_data_directory(crashes: Crashes) -> None:
     """Raise AdapterError if a server keeps its data elsewhere, which no crash state replaces."""
-    if not any(isinstance(it, DataOp) for it in crashes.recording.disk.log):
+    if not any(isinstance(op, DataOp) for op in crashes.recording.disk.log):
         problem = "it has written to no file there, not even when it was stopped"
     elif (violation := crashes.violation(Cut(0))) is not None:
         problem = f"when it starts again on the files from before the run, {violation.text}"
