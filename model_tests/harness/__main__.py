@@ -1,4 +1,4 @@
-"""Does one job of `jobs.py` for a tool: `python -m harness JOB ARGUMENTS`, both ways in JSON.
+"""The command `python -m harness JOB ARGUMENTS`, which does a job of `jobs.py` and prints JSON.
 
 `tools/dev/harness.py` is the other end.
 """

@@ -1,4 +1,4 @@
-"""Decodes the files of `Disk` without the engine, so that no bug can hide behind the same bug here.
+"""Decoders for the files of `Disk`. They do not use the engine, so they cannot share its bugs.
 
 The id of a task is any text, a slash, and the task's name in the specification.
 """
@@ -27,7 +27,7 @@ File = Fn
 
 
 class Literals:
-    """This codec is not JSON, so `Disk` must store its bytes in another way."""
+    """A codec that is not JSON, so that `Disk` must store its bytes in another way."""
 
     name = "literals"
 
@@ -55,6 +55,7 @@ def line_of(body: bytes) -> bytes:
 
 
 def valid_bodies(data: bytes) -> list[bytes]:
+    """Return each complete line whose checksum is right, without that checksum."""
     return [line[9:] for line in data.split(b"\n")[:-1] if line + b"\n" == line_of(line[9:])]
 
 
@@ -79,6 +80,7 @@ def log_entry(body: bytes) -> tuple[str, str]:
 
 @lru_cache(maxsize=4096)
 def waiting_tasks(log: bytes) -> frozenset[str]:
+    """Return the tasks that a log has added and not removed."""
     last_verb = {task: verb for verb, task in map(log_entry, valid_bodies(log))}
     return frozenset(task for task, verb in last_verb.items() if verb == "add")
 

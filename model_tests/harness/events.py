@@ -1,4 +1,4 @@
-"""Defines the events of a history, which is what callers and operators can see of a queue.
+"""The events of a history, which is what callers and operators can see of a queue.
 
 A history lists its events in the order in which they happened. It contains no call of the store,
 because the judge infers those. A *task* is named by a unique label among its arguments, so that it
@@ -15,7 +15,7 @@ from typing import Literal
 
 @dataclass(frozen=True)
 class Rules:
-    """Holds what the judge must know about the store and the limits."""
+    """What the check of a history must know about the store and the limits."""
 
     atomic: bool = True  # This is False on disk, where a task moves to the dead tasks in two steps.
     max_crashes: int = 3

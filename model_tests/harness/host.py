@@ -1,4 +1,4 @@
-"""Simulates one computer, with the directory of a store and the processes that use it."""
+"""One simulated computer, with the directory of a store and the processes that use it."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ CUTS_MAX = 24
 
 
 class HostFs(SimFs):
-    """A pause of this process takes three seconds, so that it soon gives up waiting for a lock."""
+    """A file system whose `sleep` takes three seconds, so that a wait for a lock soon ends."""
 
     def sleep(self, seconds: float) -> None:
         self._machine.clock += 3
 
 
 class ShortFs(HostFs):
-    """The reads and appends of this process transfer fewer bytes than it asks for."""
+    """A file system whose reads and appends transfer fewer bytes than the caller asks for."""
 
     def read(self, fd: int, offset: int, size: int) -> bytes:
         is_flag = offset == 0 and size == FLAG_BYTES  # A short flag would only cost one more copy.
@@ -52,7 +52,7 @@ class HostProcess(Process):
 
 
 class Host:
-    """A host begins with these files in STORE, or without that directory if they are None."""
+    """A computer that begins with `files` in STORE, or without that directory if they are None."""
 
     def __init__(self, files: Mapping[str, bytes] | None, scheduler: Scheduler | None = None):
         self.scheduler = scheduler or Scheduler()

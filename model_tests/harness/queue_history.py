@@ -1,4 +1,4 @@
-"""Judges a history of the queue by the state graph of spec/queue/OneTask.tla.
+"""Trace validation of a queue's history against the state graph of spec/queue/OneTask.tla.
 
 A history shows runs and faults, but not the steps of the store. So the judge keeps, for each task,
 every *guess* at its state that explains the history so far. Between two events, a guess may take
@@ -37,8 +37,8 @@ class Rejected(AssertionError):
         self.reason = reason
 
 
-class Life(NamedTuple):
-    """A life is a state of OneTask.tla, which explains the fields."""
+class TaskState(NamedTuple):
+    """A state of OneTask.tla, which explains the fields."""
 
     place: str
     due: bool
@@ -52,7 +52,9 @@ class Life(NamedTuple):
 
 
 class Guess(NamedTuple):
-    life: Life
+    """A state of one task that is consistent with the history so far."""
+
+    life: TaskState
     due: float  # The task does not become due before this time.
     worker: str | None = None  # This worker holds the claim.
     at_risk: bool = False  # The worker has been silent or was killed during this claim.
@@ -61,9 +63,7 @@ class Guess(NamedTuple):
 
 
 class Causes(NamedTuple):
-    """Holds the facts from the history that decide which hidden steps a task may take at one
-    moment.
-    """
+    """The facts from the history that decide which hidden steps a task may take now."""
 
     workers: frozenset[str]
     silent: frozenset[str]
@@ -76,8 +76,10 @@ class Causes(NamedTuple):
 
 @dataclass(frozen=True, eq=False)
 class Model:
-    initial: Life
-    steps: dict[Life, list[tuple[str, Life]]]
+    """The state graph of OneTask.tla, which counts attempts modulo `modulus`."""
+
+    initial: TaskState
+    steps: dict[TaskState, list[tuple[str, TaskState]]]
     modulus: int
     max_crashes: int
 
@@ -89,8 +91,10 @@ def _model(rules: Rules) -> Model:
     for name, value in (("CrashesMax", max_crashes), ("Atomic", rules.atomic)):
         config = re.sub(rf"{name} = \w+", f"{name} = {str(value).upper()}", config)
     states = graph.load(module, config)
-    records: list[Any] = [mapping(states.value(it, "life")) for it in range(len(states.states))]
-    lives = [Life(**record) for record in records]
+    records: list[Any] = [
+        mapping(states.value(number, "life")) for number in range(len(states.states))
+    ]
+    lives = [TaskState(**record) for record in records]
     steps = {
         life: [(action, lives[target]) for action, target in edges]
         for life, edges in zip(lives, states.edges, strict=True)
@@ -100,6 +104,7 @@ def _model(rules: Rules) -> Model:
 
 
 def _hidden_steps(model: Model, guess: Guess, causes: Causes) -> Iterator[Guess]:
+    """Yield the states that follow `guess` by one unobserved step that `causes` allows."""
     for action, life in model.steps[guess.life]:
         unclaimed = Guess(life, guess.due, revivals=guess.revivals)
         match action:
@@ -128,6 +133,7 @@ def _hidden_steps(model: Model, guess: Guess, causes: Causes) -> Iterator[Guess]
 
 @lru_cache(maxsize=4096)
 def _after_hidden_steps(model: Model, first: frozenset[Guess], causes: Causes) -> frozenset[Guess]:
+    """Return all states that any number of unobserved steps can reach from `first`."""
     found, todo = set(first), list(first)
     while todo:
         new = set(_hidden_steps(model, todo.pop(), causes)) - found
@@ -138,6 +144,8 @@ def _after_hidden_steps(model: Model, first: frozenset[Guess], causes: Causes) -
 
 @dataclass
 class Task:
+    """What the history has shown of one task, and the states in which it may be."""
+
     call: ev.Enqueuing
     guesses: frozenset[Guess]
     began_at: int  # These two are positions in the history.
@@ -158,12 +166,14 @@ def judge(history: Sequence[Event], rules: Rules = Rules()) -> None:
 
 
 class Judge:
+    """One pass over a history, which narrows down the possible states of each task."""
+
     def __init__(self, history: Sequence[Event], rules: Rules) -> None:
         self._history = history
         self._rules = rules
         self._model = _model(rules)
         self._suppressors = {
-            it.task: it.suppressed_by for it in history if isinstance(it, ev.Enqueued)
+            event.task: event.suppressed_by for event in history if isinstance(event, ev.Enqueued)
         }
         self._position = 0
         self._now = self._latest = 0.0
@@ -181,15 +191,16 @@ class Judge:
             self._take(event)
 
     def _take_hidden_steps(self) -> None:
+        """Add to each task's possible states those that unobserved steps can reach now."""
         shared = (
             frozenset(self._workers),
             frozenset(self._silent),
             frozenset(self._runs[run].worker for run in self._under_way),
-            frozenset(it for it, end in self._grace_ends.items() if end <= self._now),
+            frozenset(worker for worker, end in self._grace_ends.items() if end <= self._now),
         )
         for task in self._tasks.values():
             if task.guesses and not task.may_repeat:
-                passed = frozenset(it.due for it in task.guesses if it.due <= self._now)
+                passed = frozenset(guess.due for guess in task.guesses if guess.due <= self._now)
                 causes = Causes(
                     *shared, passed | {-math.inf}, task.retries_begun, task.call.unloadable
                 )
@@ -198,13 +209,14 @@ class Judge:
                     task.closed_under = task.guesses, causes
 
     def _take(self, event: Event) -> None:
+        """Apply an event to the possible states of the tasks, or raise Rejected."""
         match event:
             case ev.Time(now):
                 if now < self._now:  # A delay counts from the moment at which it is stored.
                     jump = self._now - now
                     self._change(
-                        lambda it: it._replace(due=it.due - jump),
-                        lambda it: it.life.run == "failed",
+                        lambda guess: guess._replace(due=guess.due - jump),
+                        lambda guess: guess.life.run == "failed",
                     )
                 self._now, self._latest = now, max(now, self._latest)
             case ev.Enqueuing():
@@ -214,7 +226,7 @@ class Judge:
             case ev.Enqueued(name, suppressor):
                 self._not_added(self._tasks[name])
                 reason = f"has suppressed {name}, although it was not stored"
-                self._keep(self._task(suppressor), lambda it: it.life.place != "new", reason)
+                self._keep(self._task(suppressor), lambda guess: guess.life.place != "new", reason)
             case ev.NotEnqueued(name):
                 self._not_added(self._tasks[name])
             case ev.Began():
@@ -230,7 +242,7 @@ class Judge:
                 self._workers.discard(worker)
                 reason = f"is still claimed by {worker}, which has stopped without a fault"
                 for task in self._tasks.values():
-                    self._keep(task, lambda it: it.worker != worker or it.at_risk, reason)
+                    self._keep(task, lambda guess: guess.worker != worker or guess.at_risk, reason)
             case ev.Killed(worker):
                 self._workers.discard(worker)
                 self._put_at_risk(worker)
@@ -260,31 +272,38 @@ class Judge:
                 assert_never(event)
 
     def _enqueuing(self, call: ev.Enqueuing) -> None:
-        guess = Guess(self._model.initial, -math.inf if call.due is None else call.due)
-        self._tasks[call.task] = Task(call, frozenset({guess}), self._position)
+        """Begin to track a task. If it will be suppressed, check that another holds its key."""
+        initial = Guess(self._model.initial, -math.inf if call.due is None else call.due)
+        self._tasks[call.task] = Task(call, frozenset({initial}), self._position)
         if holder := self._tasks.get(self._suppressors.get(call.task) or ""):
             reason = f"suppresses {call.task}, although it does not hold that key"
             if call.key is None or holder.call.key != call.key:
                 raise self._rejection(holder, reason)
-            self._keep(holder, lambda it: it.life.place == "new" or it.life.holdsKey, reason)
+            self._keep(
+                holder, lambda guess: guess.life.place == "new" or guess.life.holdsKey, reason
+            )
 
     def _added(self, task: Task) -> None:
-        self._keep(task, lambda it: it.life.place != "new", "was acknowledged, but is not stored")
+        """Check that an acknowledged task is stored, and that no earlier one holds its key."""
+        self._keep(
+            task, lambda guess: guess.life.place != "new", "was acknowledged, but is not stored"
+        )
         task.must_run = not task.successes
         reason = f"still holds its key, so {task.call.task} should have been suppressed"
         for other in self._tasks.values() if task.call.key is not None else ():
             if other.call.key != task.call.key or other.added_at == math.inf:
                 continue
             # If the two calls overlap, either of the tasks may have been the first.
-            if other.added_at < task.began_at or all(it.life.holdsKey for it in task.guesses):
-                self._keep(other, lambda it: not it.life.holdsKey, reason)
+            if other.added_at < task.began_at or all(guess.life.holdsKey for guess in task.guesses):
+                self._keep(other, lambda guess: not guess.life.holdsKey, reason)
         task.added_at = self._position
 
     def _not_added(self, task: Task) -> None:
-        self._keep(task, lambda it: it.life.place == "new", "was not added, but it has run")
+        self._keep(task, lambda guess: guess.life.place == "new", "was not added, but it has run")
         task.guesses, task.may_repeat = frozenset(), False
 
     def _began(self, run: ev.Began) -> None:
+        """Check that the task may begin this run, and take the step BeginRun."""
         task = self._task(run.task)
         self._runs[run.run] = run
         self._under_way.add(run.run)
@@ -294,40 +313,45 @@ class Judge:
             return
         if not task.guesses:
             raise self._rejection(task, "runs, although it was not added")
-        self._keep(task, lambda it: it.life.place != "gone", "runs again without a cause")
+        self._keep(task, lambda guess: guess.life.place != "gone", "runs again without a cause")
         self._keep(
-            task, lambda it: it.life.due and it.life.run != "failed", "runs before it is due"
+            task,
+            lambda guess: guess.life.due and guess.life.run != "failed",
+            "runs before it is due",
         )
         self._keep(
             task,
-            lambda it: it.worker == run.worker and it.life.run == "none",
+            lambda guess: guess.worker == run.worker and guess.life.run == "none",
             f"runs without a claim of {run.worker}",
         )
         self._keep(
             task,
-            lambda it: (it.life.attempts + 1 - run.attempt) % self._model.modulus == 0,
+            lambda guess: (guess.life.attempts + 1 - run.attempt) % self._model.modulus == 0,
             f"cannot be at attempt {run.attempt}",
         )
         if run.crashes is not None:
             crashes = min(run.crashes, self._model.max_crashes - 1)  # OneTask counts no further.
             reason = f"cannot have crashed {run.crashes} times in a row"
-            self._keep(task, lambda it: it.life.crashes == crashes, reason)
+            self._keep(task, lambda guess: guess.life.crashes == crashes, reason)
         self._keep(
             task,
-            lambda it: bool(self._step(it, "BeginRun")),
+            lambda guess: bool(self._step(guess, "BeginRun")),
             "runs although its crash was not counted, or it is a suspect and is not alone",
         )
         task.guesses = frozenset(
-            it._replace(life=life, run=run.run)
-            for it in task.guesses
-            for life in self._step(it, "BeginRun")
+            guess._replace(life=life, run=run.run)
+            for guess in task.guesses
+            for life in self._step(guess, "BeginRun")
         )
         for other in self._tasks.values():
             if other is not task:
                 reason = f"must run alone, but {run.task} begins next to it"
-                self._keep(other, lambda it: it.worker != run.worker or not it.life.alone, reason)
+                self._keep(
+                    other, lambda guess: guess.worker != run.worker or not guess.life.alone, reason
+                )
 
     def _ended(self, end: ev.Ended) -> None:
+        """End the run in each possible state in which it still has its claim."""
         run = self._runs[end.run]
         task = self._tasks[run.task]
         self._under_way.discard(end.run)
@@ -339,39 +363,44 @@ class Judge:
         else:
             action, due = "RunFails", self._now + end.retry_in if end.retry_in else -math.inf
         task.guesses = frozenset(
-            it._replace(life=self._step(it, action)[0], due=due, run=None)
-            if it.run == end.run
-            else it
-            for it in task.guesses
+            guess._replace(life=self._step(guess, action)[0], due=due, run=None)
+            if guess.run == end.run
+            else guess
+            for guess in task.guesses
         )
 
     def _retrying(self, task: Task) -> None:
+        """Record that a call of `retry_dead` begins, and whether it may duplicate the task."""
         if not task.retries_begun:
-            task.was_dead = all(it.life.dead != "no" for it in task.guesses)
+            task.was_dead = all(guess.life.dead != "no" for guess in task.guesses)
             task.successes_before_retry = task.successes
         task.retries_begun += 1
         # A disk gets two copies from two callers, or if the task has not left the log yet.
         is_in_both = any(
-            it.life.dead == "early" and (it.at_risk or it.life.run != "exhausted")
-            for it in task.guesses
+            guess.life.dead == "early" and (guess.at_risk or guess.life.run != "exhausted")
+            for guess in task.guesses
         )
         if not self._rules.atomic and (task.retries_begun > 1 or is_in_both):
-            task.may_repeat |= any(it.life.dead != "no" for it in task.guesses)
+            task.may_repeat |= any(guess.life.dead != "no" for guess in task.guesses)
 
     def _retried(self, task: Task, result: str) -> None:
+        """Check the result of `retry_dead` against the possible states of the task."""
         if result == "retried":
             task.must_run = task.successes == task.successes_before_retry
-            self._keep(task, lambda it: it.revivals > 0, "was retried, although it was not dead")
+            self._keep(
+                task, lambda guess: guess.revivals > 0, "was retried, although it was not dead"
+            )
         elif result == "not dead" and task.was_dead:
-            self._keep(task, lambda it: it.revivals > 0 and task.retries_begun > 1, "is dead")
+            self._keep(task, lambda guess: guess.revivals > 0 and task.retries_begun > 1, "is dead")
         elif result == "unknown" and not self._rules.atomic:
             task.may_repeat = True
         task.retries_ended += 1
         if task.retries_ended == task.retries_begun:
             task.retries_begun = task.retries_ended = 0
-            task.guesses = frozenset(it._replace(revivals=0) for it in task.guesses)
+            task.guesses = frozenset(guess._replace(revivals=0) for guess in task.guesses)
 
     def _seen(self, task: Task, seen: ev.Seen) -> None:
+        """Keep the states of a task that agree with a snapshot of the store."""
         name = task.call.task
         is_stored = None if seen.stored is None else name in seen.stored
         if task.may_repeat:
@@ -381,33 +410,42 @@ class Judge:
         if not task.guesses and (is_stored or name in seen.dead):
             raise self._rejection(task, "is stored, although it was not added")
         if name in seen.dead:
-            self._keep(task, lambda it: it.life.dead != "no", "is dead without a cause")
+            self._keep(task, lambda guess: guess.life.dead != "no", "is dead without a cause")
             attempts = seen.dead[name] % self._model.modulus
             self._keep(
                 task,
-                lambda it: it.life.dead == "early" or it.life.attempts == attempts,
+                lambda guess: guess.life.dead == "early" or guess.life.attempts == attempts,
                 f"cannot have died after {seen.dead[name]} attempts",
             )
         else:
-            self._keep(task, lambda it: it.life.dead == "no", "is missing from the dead tasks")
+            self._keep(
+                task, lambda guess: guess.life.dead == "no", "is missing from the dead tasks"
+            )
         if is_stored is not None:
             reason = "should have left the store" if is_stored else "is lost"
-            self._keep(task, lambda it: (it.life.place not in ("new", "gone")) == is_stored, reason)
+            self._keep(
+                task, lambda guess: (guess.life.place not in ("new", "gone")) == is_stored, reason
+            )
 
     def _is_at_rest(self, guess: Guess) -> bool:
+        """Return True if the task is neither due nor claimed in this state."""
         if guess.life.place == "waiting":
             return not guess.life.due and self._now < guess.due
         return guess.life.place != "claimed"
 
-    def _step(self, guess: Guess, action: str) -> list[Life]:
+    def _step(self, guess: Guess, action: str) -> list[TaskState]:
         return [life for name, life in self._model.steps[guess.life] if name == action]
 
     def _put_at_risk(self, worker: str) -> None:
-        self._change(lambda it: it._replace(at_risk=True), lambda it: it.worker == worker)
+        self._change(
+            lambda guess: guess._replace(at_risk=True), lambda guess: guess.worker == worker
+        )
 
     def _change(self, change: Callable[[Guess], Guess], where: Callable[[Guess], bool]) -> None:
         for task in self._tasks.values():
-            task.guesses = frozenset(change(it) if where(it) else it for it in task.guesses)
+            task.guesses = frozenset(
+                change(guess) if where(guess) else guess for guess in task.guesses
+            )
 
     def _keep(self, task: Task, fits: Callable[[Guess], bool], reason: str) -> None:
         """Drop the guesses that do not fit. Reject the history if these were the last ones."""
@@ -424,6 +462,7 @@ class Judge:
         return self._tasks[name]
 
     def _rejection(self, task: Task, reason: str) -> Rejected:
+        """Return an error that lists the task's events and its last possible states."""
         name = task.call.task
         lines = ["These events concern it, and the specification does not allow the last one:"]
         now = 0.0
@@ -433,7 +472,7 @@ class Judge:
                 now = event.now
             elif getattr(subject, "task", name) == name or position == self._position:
                 lines.append(f"  {position:5}  at {now:.3f}  {str(event)[:200]}")
-        states = sorted({_describe(it) for it in task.guesses})
+        states = sorted({_describe(guess) for guess in task.guesses})
         lines.append(f"The task could be in these states (at most 12 of {len(states)} are shown):")
         return Rejected(f"Task {name} {reason}.", "\n".join(lines + states[:12]))
 

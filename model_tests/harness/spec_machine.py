@@ -1,7 +1,7 @@
-"""A *twin* is a Hypothesis machine that has one rule for each action of a TLA+ module.
+"""Model-based testing with a Hypothesis machine that has a rule for each action of a TLA+ module.
 
 TLC's state graph says which steps are allowed, and which state follows. A rule takes the same step
-in the real code, and invariants compare the code with `self.state`. Nothing here or in a twin
+in the real code, and invariants compare the code with `self.state`. Nothing here or in a machine
 models a protocol again.
 
     class Counter(SpecMachine):
@@ -17,8 +17,8 @@ models a protocol again.
         def matches_the_specification(self) -> None:
             assert self.counter.value() == self.state["count"]
 
-A specification leaves out what must not matter, such as the size of a record. A twin draws such
-details from `self.random`. `walk.py` runs a twin.
+A specification leaves out what must not matter, such as the size of a record. A machine draws such
+details from `self.random`. `walk.py` runs a machine.
 """
 
 from __future__ import annotations
@@ -40,8 +40,8 @@ from lychgate_tools.tlc.values import parse
 
 Rule = Callable[..., None]
 
-THEN = "then"
-"""A rule has this last parameter if its action can lead to several states. It numbers one."""
+NEXT_STATE = "next_state"
+"""The last parameter of a rule whose action can lead to several states. It numbers one."""
 
 
 @dataclass(frozen=True, eq=False)
@@ -61,15 +61,17 @@ class Edge:
 
 
 class Model:
-    """The state graph of a TLC model, with its edges as calls of the rules of one twin."""
+    """The state graph of a TLC model, with its edges as calls of the rules of one machine."""
 
     def __init__(self, machine: type[SpecMachine], name: str) -> None:
         self.name = name
-        rules = getmembers(machine, lambda it: hasattr(it, "parameters"))
-        self._parameters: dict[str, list[str]] = {rule: it.parameters for rule, it in rules}
+        rules = getmembers(machine, lambda member: hasattr(member, "parameters"))
+        self._parameters: dict[str, list[str]] = {rule: method.parameters for rule, method in rules}
         self.rules = list(self._parameters)
         signatures = {
-            action_of(rule): [machine.sets[it] for it in parameters if it != THEN]
+            action_of(rule): [
+                machine.sets[parameter] for parameter in parameters if parameter != NEXT_STATE
+            ]
             for rule, parameters in self._parameters.items()
         }
         module, self._config = graph.source_of(name)
@@ -77,11 +79,11 @@ class Model:
         [self.initial] = self.graph.initial
         self._call = cache(self._parse)
         self._constants: dict[str, Any] = {}
-        self.edges = [[self._edge(*it) for it in out] for out in self.graph.edges]
-        """These are the steps that each state allows, including those that change nothing."""
+        self.edges = [[self._edge(*edge) for edge in outgoing] for outgoing in self.graph.edges]
+        """The steps that each state allows, including those that change nothing."""
         self._reached_by: dict[int, tuple[int, Edge]] = {}
         self.states = [self.initial]
-        """The states are listed in the order of their distance from the initial one."""
+        """The states, in the order of their distance from the initial one."""
         self.states_by_rule: dict[str, list[int]] = {}
         for state in self.states:
             for rule in dict.fromkeys(edge.rule for edge in self.edges[state]):
@@ -111,10 +113,11 @@ class Model:
 
     def _edge(self, label: str, target: int) -> Edge:
         rule, given = self._call(label)
-        has_then = THEN in self._parameters[rule]
-        return Edge(rule, given | {THEN: target} if has_then else given, target)
+        names_target = NEXT_STATE in self._parameters[rule]
+        return Edge(rule, given | {NEXT_STATE: target} if names_target else given, target)
 
     def _parse(self, label: str) -> tuple[str, dict[str, Any]]:
+        """Return the rule and the keyword arguments that the label of an edge stands for."""
         name, arguments = label.split(" ", 1)
         [rule] = [rule for rule in self._parameters if action_of(rule) == name]
         values = cast(tuple[Any, ...], parse(arguments))
@@ -152,7 +155,7 @@ def action(method: Rule) -> Rule:
     """Make a rule that follows the edges of the action with the same name, in CamelCase.
 
     While the method runs, `self.state` is already the state after the step, and `self.before` is
-    the state before it. The arguments must decide which state follows, if need be by `THEN`.
+    the state before it. The arguments must decide which state follows, if need be by `NEXT_STATE`.
     """
 
     def edges(self: SpecMachine) -> list[Edge]:
@@ -219,15 +222,15 @@ class SpecMachine(stateful.RuleBasedStateMachine):
     @stateful.precondition(lambda self: not self.model.edges[self.state.number])
     @stateful.rule()
     def rest(self) -> None:
-        """The behaviour has ended, but Hypothesis needs a rule that it can choose."""
+        """Do nothing. The behaviour has ended, but Hypothesis needs a rule to choose."""
 
     def teardown(self) -> None:
         self.clean_up.close()
 
-    def draw(self, least: int, most: int) -> int:
+    def draw(self, minimum: int, maximum: int) -> int:
         """Draw a size or a duration. Each order of magnitude between the bounds is as likely."""
-        bits = self.random.randint(0, (most - least).bit_length())
-        return least + self.random.randint(0, min(2**bits - 1, most - least))
+        bits = self.random.randint(0, (maximum - minimum).bit_length())
+        return minimum + self.random.randint(0, min(2**bits - 1, maximum - minimum))
 
     def random_for_check(self) -> Random:
         """Return random numbers for an invariant, which must not draw from `self.random`.
@@ -250,5 +253,5 @@ class SpecMachine(stateful.RuleBasedStateMachine):
 
 @cache
 def _invariants(machine: type) -> list[Rule]:
-    marked = getmembers(machine, lambda it: hasattr(it, stateful.INVARIANT_MARKER))
+    marked = getmembers(machine, lambda member: hasattr(member, stateful.INVARIANT_MARKER))
     return [method for _, method in marked]

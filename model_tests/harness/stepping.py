@@ -1,4 +1,4 @@
-"""Runs straight-line code one system call at a time, so that anything may happen in between.
+"""Single-stepping of code by system calls, so that anything may happen between two of them.
 
 The code runs on a thread of the scheduler, and gets a `SteppingFs` as its port. That port and the
 scheduler's locks tell the thread about each call before it is made, and the thread may stop there.
@@ -13,11 +13,11 @@ from harness.scheduler import Process, Scheduler, Shutdown, SystemCall
 from lychgate.core.fs import Fs
 
 FACTS = frozenset({"now", "elapsed", "random", "pid", "boot", "resolve"})
-"""These methods of the port change nothing and cannot fail, so no thread stops before them."""
+"""The methods of `Fs` that change nothing and cannot fail, so no thread stops before them."""
 
 
 class SteppedCall:
-    """Runs a function in a process. It waits before `next_call` until `step` is called.
+    """A function that runs in a process, and waits before `next_call` until `step` is called.
 
     `next_call` is None once the function has returned `result` or raised `error`. The function
     stops only before the calls that `stops_at` accepts.
@@ -62,6 +62,7 @@ class SteppedCall:
         self.next_call, self._is_running = None, False
 
     def _reach(self, call: SystemCall) -> None:
+        """Wait for `step` if this call is a stop, and raise the error that it injects, if any."""
         if self._stops_at(call):
             self.next_call, self._is_running = call, False
             self._scheduler.wait(lambda: self._is_running)
@@ -70,7 +71,7 @@ class SteppedCall:
 
 
 class SteppingFs:
-    """This port tells the scheduler about each call of `fs` before it makes that call."""
+    """A wrapper that tells the scheduler about each call of `fs` before it makes that call."""
 
     def __init__(self, fs: Fs, scheduler: Scheduler) -> None:
         self._fs = fs

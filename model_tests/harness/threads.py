@@ -1,6 +1,7 @@
-"""Follows one thread of a worker through the state graph of spec/queue/OneThread.tla.
+"""Trace validation of a worker's thread against the state graph of spec/queue/OneThread.tla.
 
-Unlike the steps of a task (`judge.py`), those of a thread are all visible, so nothing is guessed.
+Unlike the steps of a task (`queue_history.py`), those of a thread are all visible, so nothing is
+guessed.
 """
 
 from __future__ import annotations
@@ -28,6 +29,8 @@ def _label(action: str, arguments: tuple[str, ...]) -> str:
 
 
 class ThreadLife:
+    """The current state of one thread in the graph of OneThread.tla."""
+
     def __init__(self, name: str) -> None:
         self._name = name
         self._graph, self._edges = _model()
@@ -39,7 +42,9 @@ class ThreadLife:
     def take(self, action: str, *arguments: str) -> None:
         """Take a step, or raise Rejected if the specification does not allow it now."""
         if not self.allows(action, *arguments):
-            task, phase = (render(self._graph.value(self._state, it)) for it in ("task", "phase"))
+            task, phase = (
+                render(self._graph.value(self._state, name)) for name in ("task", "phase")
+            )
             step = f"{action}({', '.join(arguments)})" if arguments else action
             reason = f"OneThread.tla does not allow {step} in {self._name}."
             raise Rejected(reason, f"task = {task}\nphase = {phase}")

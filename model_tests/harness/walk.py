@@ -1,4 +1,4 @@
-"""Runs a twin along every edge of a state graph, or along the edges that Hypothesis chooses.
+"""Runs of a machine along every edge of a state graph, or along edges that Hypothesis chooses.
 
 Running code cannot be copied, so the walk reaches a state by replaying a path to it. An edge from a
 state to itself counts like any other, because it is a call that must change nothing.
@@ -31,13 +31,13 @@ class Difference(AssertionError):
     """The code has differed from the specification, or raised an error, in the last of `steps`."""
 
     def __init__(self, error: BaseException, steps: list[Edge]) -> None:
-        super().__init__("\n  ".join([f"{said(error)}\nThe steps were:", *map(repr, steps)]))
+        super().__init__("\n  ".join([f"{_describe(error)}\nThe steps were:", *map(repr, steps)]))
         self.steps = steps
         self.__cause__ = error
 
 
-class Share(NamedTuple):
-    """Says for each action how many of its edges a run has taken, and how many the model has."""
+class Coverage(NamedTuple):
+    """For each action, how many of its edges a run has taken, and how many the model has."""
 
     taken: Counter[str]
     edges: Counter[str]
@@ -45,7 +45,7 @@ class Share(NamedTuple):
 
 def walk_every_edge(
     machine: type[SpecMachine], name: str, shard: int = 0, shards: int = 1
-) -> Share:
+) -> Coverage:
     """Take every edge of a model, or raise `Difference`. Each path draws other details.
 
     Several processes can divide the paths, each with its own number `shard` out of `shards`. An
@@ -59,7 +59,7 @@ def walk_every_edge(
         own.update(edge for edge in path if edge not in checked)
         if found := follow(machine(model), path, Random(seed), checked):
             raise _first_difference(machine, model, found, seed)
-    return _share(model, own)
+    return _coverage(model, own)
 
 
 def _first_difference(
@@ -78,26 +78,26 @@ def _first_difference(
 
 
 def follow(
-    twin: SpecMachine, path: list[Edge], random: Random, checked: set[Edge] | None = None
+    machine: SpecMachine, path: list[Edge], random: Random, checked: set[Edge] | None = None
 ) -> Difference | None:
     """Take the steps of a path, and return how the code differs from the specification, or None.
 
     The invariants are checked after each step that is not yet in `checked`.
     """
     try:
-        twin.start_with(random=random, way=[])
-        twin.check()
+        machine.start_with(random=random, way=[])
+        machine.check()
         for edge in path:
-            twin.take(edge)
+            machine.take(edge)
             if checked is None:
-                twin.check()
+                machine.check()
             elif edge not in checked:
-                twin.check()
+                machine.check()
                 checked.add(edge)
     except FAILURES as error:
-        return Difference(error, twin.taken)
+        return Difference(error, machine.taken)
     finally:
-        twin.teardown()
+        machine.teardown()
     return None
 
 
@@ -140,36 +140,36 @@ def run_examples(
     *,
     shrinks: bool = True,
     repeatable: bool = False,
-) -> Share:
-    """Let Hypothesis run a twin on a model, and raise the failure that it has shrunk.
+) -> Coverage:
+    """Let Hypothesis run a machine on a model, and raise the failure that it has shrunk.
 
-    The twin of each example is appended to `runs`.
+    The machine of each example is appended to `runs`.
     """
-    model, twins = load(machine, name), [] if runs is None else runs
+    model, instances = load(machine, name), [] if runs is None else runs
 
-    def new_twin() -> SpecMachine:
-        twins.append(machine(model))
-        return twins[-1]
+    def new_machine() -> SpecMachine:
+        instances.append(machine(model))
+        return instances[-1]
 
     run_machine(
-        new_twin,
+        new_machine,
         f"{machine.__name__}_{name}",
         examples=examples,
         steps=10,
         shrinks=shrinks,
         repeatable=repeatable,
     )
-    return _share(model, {edge for twin in twins for edge in twin.taken})
+    return _coverage(model, {edge for instance in instances for edge in instance.taken})
 
 
-def _share(model: Model, taken: Iterable[Edge]) -> Share:
+def _coverage(model: Model, taken: Iterable[Edge]) -> Coverage:
     def by_action(edges: Iterable[Edge]) -> Counter[str]:
         return Counter(action_of(edge.rule) for edge in edges)
 
-    return Share(by_action(taken), by_action(edge for out in model.edges for edge in out))
+    return Coverage(by_action(taken), by_action(edge for out in model.edges for edge in out))
 
 
-def said(error: BaseException) -> str:
+def _describe(error: BaseException) -> str:
     """Describe a failure. Unless it is an assertion with a message, also say where it arose."""
     if isinstance(error, AssertionError) and str(error):
         return str(error)

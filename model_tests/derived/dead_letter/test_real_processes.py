@@ -29,8 +29,8 @@ pytestmark = pytest.mark.slow
 WORKERS = ("A", "B", "C")
 TASKS = tuple(f"t{number}" for number in range(12))
 STEPS = 600
-KILL_CHANCE = {"Write": 0.3, "Fsync": 0.15, "FsyncDir": 0.15, "Release": 0.15}
-USUAL_KILL_CHANCE = 0.005
+KILL_PROBABILITY = {"Write": 0.3, "Fsync": 0.15, "FsyncDir": 0.15, "Release": 0.15}
+USUAL_KILL_PROBABILITY = 0.005
 
 
 class Event(NamedTuple):
@@ -57,9 +57,10 @@ class RealProcess:
             text=True,
         )
 
-    def tell(self, *words: str) -> None:
+    def send(self, *command: str) -> None:
+        """Send a command to the child, and read its state after the step."""
         assert self._child.stdin is not None and self._child.stdout is not None
-        print(*words, file=self._child.stdin, flush=True)
+        print(*command, file=self._child.stdin, flush=True)
         self.next_step, self.timed_out, self.tasks = json.loads(self._child.stdout.readline())
 
     def kill(self) -> None:
@@ -68,48 +69,51 @@ class RealProcess:
 
 
 class Recording:
-    """This starts, uses and kills three workers in a seeded random order."""
+    """A driver that starts, uses and kills three workers in a seeded random order."""
 
     def __init__(self, directory: Path) -> None:
         self.processes: dict[str, RealProcess] = {}
         self._directory = directory
-        self._chance = random.Random(1)
+        self._random = random.Random(1)
         self._new_tasks = list(TASKS)
 
     def next_event(self) -> Event:
         """Let a random worker take one step, or kill it, and return what has happened."""
-        worker = self._chance.choice(WORKERS)
+        worker = self._random.choice(WORKERS)
         if worker not in self.processes:
             self.processes[worker] = RealProcess(self._directory)
         process = self.processes[worker]
         if process.next_step is None and not process.has_started:
-            process.tell("Start")
+            process.send("Start")
             return self._event("Start", (worker, 1))
-        if self._chance.random() < KILL_CHANCE.get(process.next_step or "", USUAL_KILL_CHANCE):
+        if self._random.random() < KILL_PROBABILITY.get(
+            process.next_step or "", USUAL_KILL_PROBABILITY
+        ):
             return self._kill(worker)
         if (step := process.next_step) is None:
             return self._call(worker)
-        process.tell("Step")
+        process.send("Step")
         process.has_started |= step == "TakeOver"
         return self._event("TimeOut" if process.timed_out else step, (worker, 1))
 
     def _call(self, worker: str) -> Event:
+        """Let an idle worker begin a call, and return the event."""
         process = self.processes[worker]
         if process.tasks:
             action, task = "GiveUp", process.tasks[0]
-        elif self._new_tasks and self._chance.random() < 0.5:
+        elif self._new_tasks and self._random.random() < 0.5:
             action, task = "Enqueue", self._new_tasks.pop()
         else:
             dead = as_file(self._read(LIVE))["recs"]
-            action, task = "Delete", self._chance.choice([*sorted(dead), TASKS[0]])
-        process.tell(action, task)
+            action, task = "Delete", self._random.choice([*sorted(dead), TASKS[0]])
+        process.send(action, task)
         return self._event(action, worker if action == "Enqueue" else (worker, 1), task)
 
     def _kill(self, worker: str) -> Event:
         process = self.processes.pop(worker)
         is_in_write = process.next_step == "Write"
         if is_in_write:
-            process.tell("WriteHalf")
+            process.send("WriteHalf")
         process.kill()
         return (
             self._event("KillInWrite", (worker, 1)) if is_in_write else self._event("Kill", worker)
@@ -177,14 +181,16 @@ def test_tlc_accepts_the_trace(trace: list[Event]) -> None:
 
 
 def test_tlc_rejects_a_trace_without_an_fsync(trace: list[Event]) -> None:
-    fsync = next(k for k, event in enumerate(trace) if event.action == "Fsync")
+    fsync = next(index for index, event in enumerate(trace) if event.action == "Fsync")
     tampered = trace[:fsync] + trace[fsync + 1 :]
     caller = trace[fsync].arguments
-    its_next_step = next(k for k in range(fsync, STEPS) if tampered[k].arguments == caller)
+    its_next_step = next(
+        index for index in range(fsync, STEPS) if tampered[index].arguments == caller
+    )
     assert accepted_steps(tampered[: its_next_step + 1]) == its_next_step
 
 
 def test_tlc_rejects_a_write_that_does_not_show_in_the_file(trace: list[Event]) -> None:
-    write = next(k for k, event in enumerate(trace) if event.action == "Write")
+    write = next(index for index, event in enumerate(trace) if event.action == "Write")
     tampered = [*trace[:write], trace[write]._replace(files=trace[write - 1].files)]
     assert accepted_steps(tampered) == write

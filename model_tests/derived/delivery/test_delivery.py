@@ -1,9 +1,9 @@
-"""Check the delivery queue's files against spec/delivery/Delivery.tla, one step at a time.
+"""Model-based tests of the delivery queue's files against spec/delivery/Delivery.tla.
 
 Each rule lets `DeliveryQueue` make one system call. The call, its file and its bytes must be those
 of the specification. After a power cut, the specification says which cells survive, and the test
 builds the files from the bytes that the queue really wrote. harness/spec_machine.py explains
-`@action`, and delivery_system.py explains cells. The queue has such small limits that it compacts
+`@action`, and support/system.py explains cells. The queue has such small limits that it compacts
 by itself.
 """
 
@@ -100,7 +100,7 @@ class Delivery(SpecMachine):
     # CHANGES AND COMPACTION.
 
     @action
-    def create_segment(self, out: str, then: int) -> None:
+    def create_segment(self, out: str, next_state: int) -> None:
         me = self.state["me"]
         if self.before["pc"] == "copy.CreateSegment":
             return self._step("open", file_name(f"gen{me['new']}seg{me['n']}"), out)
@@ -117,12 +117,12 @@ class Delivery(SpecMachine):
         self._write("new", out)
 
     @action
-    def fsync_segment(self, out: str, then: int) -> None:
+    def fsync_segment(self, out: str, next_state: int) -> None:
         role = "seg" if self.before["pc"] == "FsyncSegment" else "new"
         self._step("fsync", self._file_of(role), out)
 
     @action
-    def unlink_segment(self, out: str, then: int) -> None:
+    def unlink_segment(self, out: str, next_state: int) -> None:
         self._begin_change_that_needs_room()
         active = f"gen{self.before['me']['gen']}"
         segments = [name for name in _inodes(self.before) if name.startswith("gen")]
@@ -130,7 +130,7 @@ class Delivery(SpecMachine):
         self._step("unlink", file_name(min(old)), out)
 
     @action
-    def fsync_queue_dir(self, out: str, then: int) -> None:
+    def fsync_queue_dir(self, out: str, next_state: int) -> None:
         self._begin_change_that_needs_room()
         self._step("fsync_dir", "", out)
 
@@ -150,7 +150,7 @@ class Delivery(SpecMachine):
         self._write("meta", out)
 
     @action
-    def fsync_meta(self, out: str, then: int) -> None:
+    def fsync_meta(self, out: str, next_state: int) -> None:
         self._step("fsync", self._temporary(), out)
 
     @action
@@ -178,7 +178,7 @@ class Delivery(SpecMachine):
         self.system.kill()
 
     @action
-    def host_crash(self, then: int) -> None:
+    def host_crash(self, next_state: int) -> None:
         """Cut the power. The dirty flag is never fsynced, so its last clean value comes back."""
         files = self._specified_files() | {LOCK: self.last_clean_flag}
         self.system.host.power_cut(files)
@@ -186,6 +186,7 @@ class Delivery(SpecMachine):
 
     @action
     def foreign(self, hurt: str) -> None:
+        """Let another program damage the files in the way that `hurt` names."""
         if hurt == "tail":
             for name, inode in _inodes(self.before).items():
                 self.written[inode][len(_cells(self.before, name)) :] = [b"garbage"]
@@ -264,6 +265,8 @@ class Delivery(SpecMachine):
         self._begin_change(*State(self.model.graph, edge.target)["me"]["ev"])
 
     def _begin_change(self, item: int, to: str) -> None:
+        """Begin the call that moves an item to the state `to`."""
+
         def change() -> None:
             if to == "pending":
                 assert self.queue.enqueue(b"%d" % item) == Enqueued(Result.OK, item)
@@ -294,6 +297,7 @@ class Delivery(SpecMachine):
             self._step("append", file, out)
 
     def _expect(self, name: str, file: str) -> None:
+        """Check that the queue's next system call is `name`, on this file."""
         call = self.system.next_call
         real = f"{call.name}({call.path.removeprefix(STORE).lstrip('/')})" if call else "nothing"
         assert real == f"{name}({file})", f"the queue calls {real} in place of {name}({file})"
@@ -323,7 +327,9 @@ class Delivery(SpecMachine):
 
     def _file_of(self, role: str) -> str:
         inode = self.before["fs"]["fd"][role]
-        return next(file_name(name) for name, it in _inodes(self.before).items() if it == inode)
+        return next(
+            file_name(name) for name, number in _inodes(self.before).items() if number == inode
+        )
 
     def _specified_files(self) -> dict[str, bytes]:
         """Return the files that the specification expects.
@@ -365,7 +371,8 @@ LARGER_MODELS = [
 
 
 @pytest.mark.parametrize(
-    "model", [*SMALL_MODELS, *(pytest.param(it, marks=pytest.mark.slow) for it in LARGER_MODELS)]
+    "model",
+    [*SMALL_MODELS, *(pytest.param(name, marks=pytest.mark.slow) for name in LARGER_MODELS)],
 )
 def test_every_edge(model: str) -> None:
     walk_every_edge(Delivery, model)

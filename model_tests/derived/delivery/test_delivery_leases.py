@@ -1,4 +1,4 @@
-"""Check leases, receipts, order and clock jumps against spec/delivery/DeliverySpec.tla.
+"""Model-based tests of leases, receipts and order against spec/delivery/DeliverySpec.tla.
 
 Each rule makes one call of `DeliveryQueue`, or moves its clock. The length of a tick is drawn,
 and is often one millisecond, so the test notices a lease that ends a little early or late. The
@@ -85,14 +85,14 @@ class DeliveryLeases(SpecMachine):
 
     @action
     def claim(self, consumer: str, item: int) -> None:
-        now = self._item(item)
-        wanted = Claimed(Result.OK, Claim(item, now["attempt"], self._ms(now["until"])))
+        specified = self._item(item)
+        wanted = Claimed(Result.OK, Claim(item, specified["attempt"], self._ms(specified["until"])))
         if self.random.randrange(2):
-            claim, payload = next(self.queue.deliveries(now["length"] * self.tick_ms))
+            claim, payload = next(self.queue.deliveries(specified["length"] * self.tick_ms))
             assert payload == self.payloads[item], "a payload differs"
             claimed = Claimed(Result.OK, claim)
         else:
-            claimed = self.queue.claim(now["length"] * self.tick_ms)
+            claimed = self.queue.claim(specified["length"] * self.tick_ms)
         assert claimed == wanted, f"the claim of item {item} returns {claimed}"
 
     @action
@@ -195,7 +195,9 @@ class DeliveryLeases(SpecMachine):
         assert self.queue.stats()["sequence_high"] + 1 == self.state["next"], "next differs"
         views = {view.sequence: view for view in self.queue.items()}
         live = [
-            n for n, it in enumerate(self.state["item"], 1) if it["st"] not in ("absent", "acked")
+            number
+            for number, item in enumerate(self.state["item"], 1)
+            if item["st"] not in ("absent", "acked")
         ]
         assert list(views) == live, f"the queue has the items {list(views)}"
         for number, view in views.items():

@@ -1,4 +1,4 @@
-"""Check which payloads the delivery queue admits against spec/delivery/DeliverySpace.tla.
+"""Model-based tests of the admission of payloads against spec/delivery/DeliverySpace.tla.
 
 Each rule makes one call of `DeliveryQueue`. The model uses the sizes of the real records, so the
 files must have exactly the sizes that it predicts. harness/spec_machine.py explains `@action`.
@@ -94,13 +94,13 @@ class DeliverySpace(SpecMachine):
         wanted = self.state["log"], self.state["bytes"]
         assert (log, sum(sizes)) == wanted, f"the segments have the sizes {sizes}"
         assert self.queue.stats()["log_bytes"] == sum(sizes), "log_bytes differs"
-        most = 2 * self.limits["max_segments"] * self.limits["segment_bytes"]
-        assert self.queue.stats()["max_disk_bytes"] == most, "max_disk_bytes differs"
+        max_bytes = 2 * self.limits["max_segments"] * self.limits["segment_bytes"]
+        assert self.queue.stats()["max_disk_bytes"] == max_bytes, "max_disk_bytes differs"
 
     @invariant()
     def other_payloads_are_rejected(self) -> None:
         """Check that the queue rejects each payload for which the graph has no edge."""
-        admitted = {it.arguments["size"] for it in self.allowed("enqueue")}
+        admitted = {edge.arguments["size"] for edge in self.allowed("enqueue")}
         for size in sorted(self.sizes - admitted):
             result = self.queue.enqueue(bytes(size)).result
             assert result is not Result.OK, "a payload that has no room is admitted"
@@ -110,7 +110,9 @@ class DeliverySpace(SpecMachine):
         """Return why a payload has no room, by asking the graph when it would have some."""
 
         def has_room(state: int) -> bool:
-            return any(it.arguments["size"] == size for it in self.model.allowed(state, "enqueue"))
+            return any(
+                edge.arguments["size"] == size for edge in self.model.allowed(state, "enqueue")
+            )
 
         if not has_room(self.model.initial):
             return Result.TOO_LARGE

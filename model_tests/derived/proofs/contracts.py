@@ -26,18 +26,18 @@ from lychgate.delivery.limits import (
 
 
 class _OneFile:
-    """A file system with one file, whose reads and writes transfer at most `most` bytes."""
+    """A file system with one file, whose reads and writes transfer at most `limit` bytes."""
 
-    def __init__(self, data: bytes, most: int) -> None:
+    def __init__(self, data: bytes, limit: int) -> None:
         self.data = data
-        self._most = most
+        self._limit = limit
 
     def read(self, fd: int, offset: int, size: int) -> bytes:
-        return self.data[offset : offset + min(size, self._most)]
+        return self.data[offset : offset + min(size, self._limit)]
 
     def append(self, fd: int, data: bytes) -> int:
-        self.data += data[: self._most]
-        return min(len(data), self._most)
+        self.data += data[: self._limit]
+        return min(len(data), self._limit)
 
     def status(self, fd: int) -> Status:
         return Status(len(self.data), 0, 0, 0)
@@ -46,14 +46,14 @@ class _OneFile:
         self.data = self.data[:size]
 
 
-def repair_and_append(data: bytes, window: int, most: int) -> bytes:
+def repair_and_append(data: bytes, window: int, limit: int) -> bytes:
     r"""Check that a new line follows the last complete one, however short the transfers are.
 
-    pre: len(data) <= 5 and 1 <= most <= window <= 3
+    pre: len(data) <= 5 and 1 <= limit <= window <= 3
     post: __return__ == data[: data.rfind(b"\n") + 1] + b"ab\n"
     """
     lines.TAIL_BYTES = window  # No other test sees this, because CrossHair has its own process.
-    file = _OneFile(data, most)
+    file = _OneFile(data, limit)
     fs = cast(Fs, file)
     DeadLetters(fs, "live", "lock")._repair_tail(0)
     write_all(fs, 0, b"ab\n")

@@ -1,14 +1,15 @@
-"""Test the real queue under deterministic simulation, and let the specification judge the result.
+"""Deterministic simulation tests of the real queue, with the specification as the oracle.
 
-Hypothesis chooses the calls, the thread schedule and the faults. These files do the rest:
+Hypothesis chooses the calls, the thread schedule and the faults. The files in support/ do the rest:
 
-    queue_storages.py  provides the stores: Disk on the simulated file system, SQLite, Memory, and
-                       a backend with only the seven required methods. It also defines *faults*.
-    queue_inputs.py    provides the retry policy, the errors of tasks, and bad values.
-    queue_world.py     simulates the processes, and records the history that OneTask.tla judges.
-    queue_watch.py     reports the steps of each thread of a worker to OneThread.tla.
-    queue_checks.py    has ordinary checks of deadlines and counters, which TLA+ does not state.
-                       The simulated processes also assert what their own calls return.
+    storages.py  provides the stores: Disk on the simulated file system, SQLite, Memory, and
+                 a backend with only the seven required methods. It also defines *faults*.
+    inputs.py    provides the tasks, the retry policy, the errors of tasks, and bad values.
+    world.py     simulates the processes, and records the history that OneTask.tla judges.
+    session.py   has the state of a running worker, and what the next two files see of the world.
+    watch.py     reports the steps of each thread of a worker to OneThread.tla.
+    checks.py    has ordinary checks of deadlines and counters, which TLA+ does not state.
+                 The simulated processes also assert what their own calls return.
 
 A rule only begins a call. It may also set *traps*, which inject a fault at a later step. Its last
 argument says how long the threads then run, so calls can overlap in any way. At the end the faults
@@ -36,9 +37,9 @@ from hypothesis.stateful import (
 )
 
 from derived.queue.support.checks import DRIFT_S
-from derived.queue.support.inputs import DAMAGE, ERRORS, REFUSED, WRITE_ONCE
+from derived.queue.support.inputs import DAMAGE, ERRORS, REFUSED, WRITE_ONCE, Work
 from derived.queue.support.storages import LEASE_S, STORAGES
-from derived.queue.support.world import SECONDS_MAX, How, Node, Settings, Trap, Work, World
+from derived.queue.support.world import SECONDS_MAX, EnqueueOptions, Node, Settings, Trap, World
 from harness import events
 from harness.queue_history import judge
 from harness.search import run_machine
@@ -48,9 +49,9 @@ NODES_MAX = 3
 QUIET_S = 3 * LEASE_S  # Without a claim for this long, no task is left that could become due.
 
 
-def seconds(least: float = 0, most: float = SECONDS_MAX) -> st.SearchStrategy[float]:
+def seconds(minimum: float = 0, maximum: float = SECONDS_MAX) -> st.SearchStrategy[float]:
     """Generate tenths of a second, so that events still coincide. Short times come more often."""
-    tenths, span = round(10 * least), round(10 * (most - least))
+    tenths, span = round(10 * minimum), round(10 * (maximum - minimum))
     shares = st.integers(0, span).flatmap(lambda longest: st.integers(longest // 2, longest))
     return shares.map(lambda share: (tenths + share) / 10)
 
@@ -87,8 +88,8 @@ SCRIPTS = st.tuples(LAST_STEPS | st.just("kill")) | st.tuples(STEPS, LAST_STEPS)
 NAMES = st.sampled_from(["coroutine"] * 3 + ["function", "class", "new"])
 VALUES = st.sampled_from(["sound"] * 60 + [WRITE_ONCE] * 4 + [*DAMAGE, *REFUSED])
 WORKS = st.lists(st.builds(Work, SCRIPTS, NAMES, VALUES), min_size=1, max_size=4)
-HOW = st.builds(
-    How,
+ENQUEUE_OPTIONS = st.builds(
+    EnqueueOptions,
     delay=st.none() | seconds(0, 8),
     delay_form=st.integers(0, 3),
     key=st.sampled_from([None, None, None, "a", "a", "b"]),
@@ -96,16 +97,14 @@ HOW = st.builds(
     is_batch=st.booleans(),
 )
 FAULTS = ["freeze", "kill", "stop", "outage", "power cut"]
-WHO = FEW = st.integers(0, NODES_MAX - 1)
+NODE_INDEX = NODE_COUNT = st.integers(0, NODES_MAX - 1)
 
-THEN = seconds(0, 5) | st.integers(0, 40)
+RUN_FOR = seconds(0, 5) | st.integers(0, 40)
 """A float lets that many seconds pass. An integer lets the threads take only that many steps."""
 
 
 def traps(*calls: str) -> st.SearchStrategy[list[Trap]]:
-    """Generate traps that inject a fault before, inside or after one of these calls of
-    the store.
-    """
+    """Generate planned faults before, inside or after one of these calls of the store."""
     seams = [f"{at} {call}" for call in calls for at in ("after", "before", "inside", "inside")]
     faults = st.sampled_from(["error", "error", "stall", *FAULTS])
     trap = st.builds(Trap, st.sampled_from(seams), st.integers(0, 23), faults, seconds())
@@ -121,7 +120,9 @@ class QueueMachine(RuleBasedStateMachine):
     storage = "memory"
     world: World
 
-    @initialize(settings=SETTINGS, workers=FEW, works=WORKS, traps=WORK_TRAPS, producers=FEW)
+    @initialize(
+        settings=SETTINGS, workers=NODE_COUNT, works=WORKS, traps=WORK_TRAPS, producers=NODE_COUNT
+    )
     def begin(
         self,
         settings: Settings,
@@ -139,92 +140,108 @@ class QueueMachine(RuleBasedStateMachine):
             node = self._new_node(self.is_async)
             node.spawn(node.run, False)
         nodes = [self._new_node(self.is_async) for _ in range(producers)]
-        callers = [self.world.nodes.index(it) for it in nodes if it in self.world.nodes]
+        callers = [self.world.nodes.index(node) for node in nodes if node in self.world.nodes]
         if works:
-            self.enqueue(callers or [0], works, How(), traps, 0)
+            self.enqueue(callers or [0], works, EnqueueOptions(), traps, 0)
 
     # THE APPLICATION
 
-    @rule(is_async=st.booleans(), is_old_release=st.booleans(), runs=st.booleans(), then=THEN)
-    def start_process(self, is_async: bool, is_old_release: bool, runs: bool, then: float) -> None:
+    @rule(is_async=st.booleans(), is_old_release=st.booleans(), runs=st.booleans(), run_for=RUN_FOR)
+    def start_process(
+        self, is_async: bool, is_old_release: bool, runs: bool, run_for: float
+    ) -> None:
         node = self._new_node(is_async, is_old_release)
         if runs:
             node.spawn(node.run, False)
-        self._go_on(then)
+        self._run_threads(run_for)
 
     @precondition(lambda self: not self.world.storage.is_for_one_process)
-    @rule(who=WHO, works=st.just([]) | WORKS, runs=st.booleans(), then=THEN)
-    def fork(self, who: int, works: list[Work], runs: bool, then: float) -> None:
-        parent = self._node(who)
+    @rule(node_index=NODE_INDEX, works=st.just([]) | WORKS, runs=st.booleans(), run_for=RUN_FOR)
+    def fork(self, node_index: int, works: list[Work], runs: bool, run_for: float) -> None:
+        parent = self._node(node_index)
         child = self._new_node(parent.loop is not None, not parent.knows("new"), parent)
         if works:
-            child.spawn(child.enqueue, works, How())
+            child.spawn(child.enqueue, works, EnqueueOptions())
         if runs:
             child.spawn(child.run, False)
-        self._go_on(then)
+        self._run_threads(run_for)
 
     @rule(
-        callers=st.lists(WHO, min_size=1, max_size=2),
+        callers=st.lists(NODE_INDEX, min_size=1, max_size=2),
         works=WORKS,
-        how=HOW,
+        how=ENQUEUE_OPTIONS,
         traps=WORK_TRAPS,
-        then=THEN,
+        run_for=RUN_FOR,
     )
     def enqueue(
-        self, callers: list[int], works: list[Work], how: How, traps: list[Trap], then: float
+        self,
+        callers: list[int],
+        works: list[Work],
+        how: EnqueueOptions,
+        traps: list[Trap],
+        run_for: float,
     ) -> None:
         """Let one or two processes enqueue at the same time, in any way and with any options."""
-        for who in callers:
-            node = self._node(who)
+        for node_index in callers:
+            node = self._node(node_index)
             node.spawn(node.enqueue, works, how)
-        self._go_on(then, traps)
-
-    @rule(who=WHO, until_idle=st.booleans(), traps=traps("claim", "finish", "leave"), then=THEN)
-    def run(self, who: int, until_idle: bool, traps: list[Trap], then: float) -> None:
-        node = self._node(who)
-        node.spawn(node.run, until_idle)
-        self._go_on(then, traps)
-
-    @rule(who=WHO, closes=st.booleans(), traps=traps("finish", "leave"), then=THEN)
-    def stop(self, who: int, closes: bool, traps: list[Trap], then: float) -> None:
-        node = self._node(who)
-        node.spawn(node.close if closes else node.stop)
-        self._go_on(then, traps)
-
-    @precondition(lambda self: any(node.loop for node in self.world.nodes))
-    @rule(who=WHO, call=st.none() | st.integers(0, 3), then=THEN)
-    def cancel(self, who: int, call: int | None, then: float) -> None:
-        nodes = [node for node in self.world.nodes if node.loop]
-        nodes[who % len(nodes)].cancel(call)
-        self._go_on(then)
+        self._run_threads(run_for, traps)
 
     @rule(
-        callers=st.lists(st.tuples(WHO, st.booleans()), min_size=1, max_size=2),
-        traps=traps("retry_dead"),
-        then=THEN,
+        node_index=NODE_INDEX,
+        until_idle=st.booleans(),
+        traps=traps("claim", "finish", "leave"),
+        run_for=RUN_FOR,
     )
-    def retry_dead(self, callers: list[tuple[int, bool]], traps: list[Trap], then: float) -> None:
+    def run(self, node_index: int, until_idle: bool, traps: list[Trap], run_for: float) -> None:
+        node = self._node(node_index)
+        node.spawn(node.run, until_idle)
+        self._run_threads(run_for, traps)
+
+    @rule(
+        node_index=NODE_INDEX, closes=st.booleans(), traps=traps("finish", "leave"), run_for=RUN_FOR
+    )
+    def stop(self, node_index: int, closes: bool, traps: list[Trap], run_for: float) -> None:
+        node = self._node(node_index)
+        node.spawn(node.close if closes else node.stop)
+        self._run_threads(run_for, traps)
+
+    @precondition(lambda self: any(node.loop for node in self.world.nodes))
+    @rule(node_index=NODE_INDEX, call=st.none() | st.integers(0, 3), run_for=RUN_FOR)
+    def cancel(self, node_index: int, call: int | None, run_for: float) -> None:
+        nodes = [node for node in self.world.nodes if node.loop]
+        nodes[node_index % len(nodes)].cancel(call)
+        self._run_threads(run_for)
+
+    @rule(
+        callers=st.lists(st.tuples(NODE_INDEX, st.booleans()), min_size=1, max_size=2),
+        traps=traps("retry_dead"),
+        run_for=RUN_FOR,
+    )
+    def retry_dead(
+        self, callers: list[tuple[int, bool]], traps: list[Trap], run_for: float
+    ) -> None:
         """Let operators retry the oldest dead task, or all dead tasks, at the same time."""
         oldest = self.world.oldest_dead_id()
-        for who, retries_all in callers:
-            node = self._node(who)
+        for node_index, retries_all in callers:
+            node = self._node(node_index)
             node.spawn(node.retry, None if retries_all else oldest)
-        self._go_on(then, traps)
+        self._run_threads(run_for, traps)
 
-    @rule(who=WHO)
-    def inspect(self, who: int) -> None:
-        node = self._node(who)
+    @rule(node_index=NODE_INDEX)
+    def inspect(self, node_index: int) -> None:
+        node = self._node(node_index)
         self.world.settle()
-        self.world.look()
+        self.world.record_dead_tasks()
         node.spawn(node.inspect)
         self.world.settle()
 
     # Hypothesis shrinks each step towards the rule with the fewest arguments and the first name. It
     # can only delete such a step if that rule has no precondition, so `inspect` must come first.
-    @precondition(lambda self: not self.world.shifts and self.world.limits.high_water)
-    @rule(who=WHO)
-    def reach_high_water(self, who: int) -> None:
-        node = self._node(who)
+    @precondition(lambda self: not self.world.sessions and self.world.limits.high_water)
+    @rule(node_index=NODE_INDEX)
+    def reach_high_water(self, node_index: int) -> None:
+        node = self._node(node_index)
         self.world.settle()
         node.spawn(node.fill)
         self.world.settle()
@@ -235,16 +252,17 @@ class QueueMachine(RuleBasedStateMachine):
     def wait(self, seconds: float) -> None:
         self.world.let_pass(seconds)
 
-    @rule(seconds=seconds() | seconds().map(neg), then=THEN)
-    def set_clock(self, seconds: float, then: float) -> None:
+    @rule(seconds=seconds() | seconds().map(neg), run_for=RUN_FOR)
+    def set_clock(self, seconds: float, run_for: float) -> None:
         self.world.set_clock(seconds)
-        self._go_on(then)
+        self._run_threads(run_for)
 
-    @rule(who=WHO, fault=st.sampled_from(FAULTS), seconds=seconds(), then=THEN)
-    def strike(self, who: int, fault: str, seconds: float, then: float) -> None:
+    @rule(node_index=NODE_INDEX, fault=st.sampled_from(FAULTS), seconds=seconds(), run_for=RUN_FOR)
+    def strike(self, node_index: int, fault: str, seconds: float, run_for: float) -> None:
+        """Inject a fault now, if this kind of store can have it."""
         if self.allows(fault):
-            self.world.strike(fault, self._node(who), seconds)
-            self._go_on(then)
+            self.world.inject(fault, self._node(node_index), seconds)
+            self._run_threads(run_for)
 
     # THE END
 
@@ -293,31 +311,34 @@ class QueueMachine(RuleBasedStateMachine):
             enough = 600 + 2 * SECONDS_MAX * len(world.tasks)
             assert scheduler.now < began + enough, "the work never ends"
             for node in () if world.storage.is_shared else world.nodes:
-                if node.shift is None and not node.is_closing and not node.calls_under_way:
+                if node.session is None and not node.is_closing and not node.calls_under_way:
                     node.spawn(node.close)  # A process keeps its tasks until it ends.
                     since = max(since, scheduler.now)
             # Starting a process may kill another. That must not interrupt a run, because some tasks
             # cannot count their crashes.
-            would_kill = world.storage.is_for_one_process and any(it.runs for it in world.shifts)
-            if not would_kill and all(it.until_idle or it.is_stopping() for it in world.shifts):
+            would_kill = world.storage.is_for_one_process and any(
+                session.runs for session in world.sessions
+            )
+            if not would_kill and all(
+                session.until_idle or session.is_stopping() for session in world.sessions
+            ):
                 node, since = self._new_node(self.is_async), max(since, scheduler.now)
                 node.spawn(node.run, False)
             world.let_pass(1.0)
         world.record(events.Drained())
 
     def _close_all(self) -> None:
+        """Close every queue, and check that no thread and no call is left."""
         world = self.world
         for node in world.nodes:
             node.spawn(node.close)
         world.let_pass(2 * SECONDS_MAX)
-        left = [it.name for it in world.scheduler.threads[1:]]
+        left = [thread.name for thread in world.scheduler.threads[1:]]
         assert set(left) <= {"loop"}, f"these threads are left after close: {left}"
         assert all(node.calls_under_way == 0 for node in world.nodes), "a call never returns"
 
     def _judge(self) -> None:
-        """Check that no task is left in the store, and that the specification allows
-        the history.
-        """
+        """Check that the store is empty, and that the specification allows the history."""
         world = self.world
         stored = {world.labels[task_id] for task_id in world.storage.ids()}
         for dead in world.storage.dead_tasks():
@@ -327,25 +348,26 @@ class QueueMachine(RuleBasedStateMachine):
         judge(world.history, rules)
         assert not stored, f"{stored} are stuck in the store"
 
-    def _go_on(self, then: float, traps: Sequence[Trap] = ()) -> None:
-        """Set the traps, and let the threads run for as long as `then` says."""
+    def _run_threads(self, run_for: float, traps: Sequence[Trap] = ()) -> None:
+        """Set the traps, and let the threads run for as long as `run_for` says."""
         for trap in traps:
             is_inside = "inside" in trap.seam
             steps = self.world.storage.seams_in_a_call if is_inside else 2
             if self.allows(trap.fault):
                 self.world.traps.append(replace(trap, skip=trap.skip % steps))
-        if isinstance(then, int):
-            self.world.take_steps(then)
+        if isinstance(run_for, int):
+            self.world.take_steps(run_for)
         else:
-            self.world.let_pass(then)
+            self.world.let_pass(run_for)
             self.world.settle()
 
     def allows(self, fault: str) -> bool:
         return self.world.storage.can_fail or fault in ("stall", "freeze", "stop")
 
-    def _node(self, who: int) -> Node:
+    def _node(self, node_index: int) -> Node:
+        """Return the open process that a drawn number selects. Start one if there is none."""
         nodes = [node for node in self.world.nodes if not node.is_closed]
-        return nodes[who % len(nodes)] if nodes else self._new_node(self.is_async)
+        return nodes[node_index % len(nodes)] if nodes else self._new_node(self.is_async)
 
     def _new_node(
         self, is_async: bool, is_old_release: bool = False, parent: Node | None = None
@@ -353,9 +375,9 @@ class QueueMachine(RuleBasedStateMachine):
         """Start a process. If there are too many, kill one, and prefer one that runs no tasks."""
         world = self.world
         if world.storage.can_fail:
-            most = 1 if world.storage.is_for_one_process else NODES_MAX
-            if len(world.nodes) >= most:
-                world.kill(min(world.nodes, key=lambda node: node.shift is not None))
+            max_nodes = 1 if world.storage.is_for_one_process else NODES_MAX
+            if len(world.nodes) >= max_nodes:
+                world.kill(min(world.nodes, key=lambda node: node.session is not None))
         return world.start_node(is_async, is_old_release, parent)
 
 

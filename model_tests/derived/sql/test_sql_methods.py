@@ -1,7 +1,7 @@
-"""The twin of Sql.tla also runs the seven methods of `Sql`, which callers without a queue use.
+"""Model-based tests of the seven methods of `Sql`, which callers without a queue use.
 
 Each worker has one thread, and a `Sql` of its own. The methods cannot update a task or give it
-back, and do not renew a claim whose result was lost, so the twin walks models without these steps.
+back, and do not renew a claim whose result was lost, so the models here lack these steps.
 """
 
 from __future__ import annotations
@@ -64,6 +64,7 @@ class SqlMethods(SqlStore):
         assert again_at == pytest.approx(interval), f"the next tick is due at {again_at}"
 
     def take_tasks(self, slot: Thread, tasks: Any, answer: str) -> None:
+        """Check the result of `pending_tasks` unless it was lost, and remember the task."""
         if answer == "answered":
             task = self.state["held"][slot]["id"]
             expected = (

@@ -1,4 +1,4 @@
-"""The twin of spec/sql/Sql.tla, which runs `Sql` on a real database (Q5, Q6, U13).
+"""Model-based tests of `Sql` on a real database against spec/sql/Sql.tla (Q5, Q6, U13).
 
 Each step of the specification is one call of the store that `Sql.as_store` returns. To let time
 pass, the machine moves every timestamp in the tables into the past. This file runs the machine on
@@ -251,17 +251,20 @@ class SqlStore(SpecMachine):
         assert self.store.backlog(limit) == min(stored, limit), "the backlog is wrong"
         dead = self.backend.list_dead_tasks()
         for task in self.model.constant("Tasks"):
-            listed = [it for it in dead if it.task_id == self.id_of(task)]
+            listed = [record for record in dead if record.task_id == self.id_of(task)]
             found = self.backend.find_dead_task(self.id_of(task))
             assert listed == ([found] if found else []), "find_dead_task and the list disagree"
             expected = [("DeadLetter", "ValueError", "text", "class", 3)]
             is_dead = task in self.state["db"]["dead"]
             assert [*map(_fields, listed)] == expected * is_dead, f"the dead tasks are {dead}"
-        assert [it.task_id for it in dead[: len(self.others)]] == self.others, "the list differs"
+        assert [record.task_id for record in dead[: len(self.others)]] == self.others, (
+            "the list differs"
+        )
         size, offset = (random.randint(0, len(dead)) for _ in range(2))
         assert self.backend.list_dead_tasks(size, offset) == dead[offset:][:size], "a page is wrong"
 
     def compare_tables(self, state: State) -> None:
+        """Check that the tables have the tasks and the dead tasks of this state."""
         columns = "id, owner_id, slot, token, interruptions, task_key, serialized_task"
         select = f"SELECT {columns} FROM lychgate_tasks ORDER BY due_at, id"
         found = [
@@ -349,6 +352,7 @@ class SqlStore(SpecMachine):
             call()
 
     def add(self, task: int, put: Callable[[NewTask], Any]) -> None:
+        """Store a task by `put`, and check that it is added unless another holds its key."""
         key = f"{self.text}key" if task in self.model.constant("Keyed") else None
         holders = [number for number, row in rows_of(self.before).items() if key and row["hasKey"]]
         receipt = put(NewTask(self.id_of(task), "put", key=key))
@@ -374,10 +378,10 @@ class SqlStore(SpecMachine):
 
     def receive(self, slot: Thread, claim: Claim | None) -> None:
         """Check that the thread got the claim that the specification predicts, and remember it."""
-        told, expected = self.state["held"][slot], None
-        if row := rows_of(self.state).get(told["id"]):
-            task_id = self.id_of(told["id"])
-            expected = Claim(Slot(*slot), task_id, told["token"], row["value"], row["interrupted"])
+        held, expected = self.state["held"][slot], None
+        if row := rows_of(self.state).get(held["id"]):
+            task_id = self.id_of(held["id"])
+            expected = Claim(Slot(*slot), task_id, held["token"], row["value"], row["interrupted"])
         assert claim == expected, f"the thread got {claim}, and not {expected}"
         self.claims[slot] = claim
 

@@ -1,4 +1,4 @@
-"""Check that real threads take every step of spec/wal/GroupCommit.tla (D14, D41).
+"""Model-based tests in which real threads take every step of spec/wal/GroupCommit.tla (D14, D41).
 
 Each caller submits its own name to the real `GroupCommit`. The store is a list, and the calling
 thread stops before each write and each fsync. The other machines run this class inside `Disk`.
@@ -112,6 +112,7 @@ def must_wait(call: SystemCall) -> bool:
 
 
 def result_of(thread: SteppedCall) -> str:
+    """Return what a caller has learnt about its item, in the terms of the specification."""
     if thread.next_call is not None:
         return "nothing"
     if thread.error is None:

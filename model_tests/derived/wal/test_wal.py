@@ -1,4 +1,4 @@
-"""The twin of spec/wal/Wal.tla, which runs the methods of `Disk` for waiting tasks.
+"""Model-based tests of the methods of `Disk` for waiting tasks against spec/wal/Wal.tla.
 
 There is a rule for each action and an invariant for each guarantee. TLC's state graph says which
 steps are allowed, and which state follows. A rule takes the same step in `Disk`, on a simulated
@@ -52,7 +52,7 @@ class Wal(SpecMachine):
 
     @action
     def go_on(self, worker: str) -> None:
-        """The call of `Disk` already stands before this step. It drops the error of the last."""
+        """Expect no error from the last step. The call already stands before its next one."""
         self.system.workers[worker].must_raise = False
 
     @action
@@ -142,10 +142,13 @@ class Wal(SpecMachine):
 
     @action
     def power_cut(self, names: frozenset[int], left: frozenset[tuple[int, str]]) -> None:
-        self.system.power_cut({name: {task for f, task in left if f == name} for name in names})
+        self.system.power_cut(
+            {name: {task for file, task in left if file == name} for name in names}
+        )
 
     @action
     def meddle(self, worker: str) -> None:
+        """Let another program delete the worker's current log."""
         self.system.delete(self.state["me"][worker]["held"][-1])
 
     # THE CODE IS IN THE STATE OF THE SPECIFICATION.
@@ -187,22 +190,28 @@ class Wal(SpecMachine):
 
     @invariant()
     def added_survives_kill(self) -> None:
-        assert self._told("added", "synced") <= self._tasks("now"), "AddedSurvivesKill is violated"
+        assert self._acknowledged("added", "synced") <= self._tasks("now"), (
+            "AddedSurvivesKill is violated"
+        )
 
     @invariant()
     def synced_survives_power_cut(self) -> None:
-        assert self._told("synced") <= self._tasks("least"), "SyncedSurvivesPowerCut is violated"
+        assert self._acknowledged("synced") <= self._tasks("least"), (
+            "SyncedSurvivesPowerCut is violated"
+        )
 
     @invariant()
     def removed_stays_away(self) -> None:
-        back = self._told("removed") & self._tasks("now") | self._told("gone") & self._tasks("most")
+        back = self._acknowledged("removed") & self._tasks("now") | self._acknowledged(
+            "gone"
+        ) & self._tasks("most")
         assert back <= self.state["twins"], "RemovedStaysAway is violated"
 
     @invariant()
     def one_owner(self) -> None:
-        for one, other in combinations(self.system.workers.values(), 2):
-            assert one.waiting() & other.waiting() <= self.state["twins"], "OneOwner is violated"
-            files = [{file.path for file in it.wal._files} for it in (one, other)]
+        for first, second in combinations(self.system.workers.values(), 2):
+            assert first.waiting() & second.waiting() <= self.state["twins"], "OneOwner is violated"
+            files = [{file.path for file in worker.wal._files} for worker in (first, second)]
             assert not files[0] & files[1], "OneOwner is violated"
 
     @invariant()
@@ -218,8 +227,9 @@ class Wal(SpecMachine):
     def _specified(self, file: int) -> Members:
         return Members(**self.state["file"][file - 1])
 
-    def _told(self, *words: str) -> set[str]:
-        return {task for task, word in self.state["told"].items() if word in words}
+    def _acknowledged(self, *statuses: str) -> set[str]:
+        """Return the tasks whose latest acknowledgement is one of these."""
+        return {task for task, status in self.state["told"].items() if status in statuses}
 
     def _tasks(self, when: str) -> set[str]:
         """Return the tasks in all logs.

@@ -1,4 +1,4 @@
-"""This process runs `Disk` on real files, and takes one step for each line of its input.
+"""A process that runs `Disk` on real files, and takes one step for each line of its input.
 
 test_real_processes.py starts it with the directory of the store. After each step, it prints the
 name of its next step, whether the lock has timed out, and the tasks in its log.

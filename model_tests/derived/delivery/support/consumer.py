@@ -11,7 +11,7 @@ from lychgate.delivery.queue import DeliveryQueue
 
 
 class Consumer:
-    """Gets the item that a step names, by setting the queue's clock. It handles two live items.
+    """A consumer that claims a chosen one of two live items, by setting the queue's clock.
 
     The queue hands out the oldest item that no lease or delay holds. An older item gets a longer
     lease or delay, so there is always a time that holds it, and frees the younger one.
@@ -24,6 +24,7 @@ class Consumer:
         return (self._now_ms + 0.5) / 1000  # The half keeps rounding from changing the millisecond.
 
     def claim(self, queue: DeliveryQueue, number: int) -> None:
+        """Set the clock so that item `number` is the oldest available one, and claim it."""
         views = [view for view in queue.items() if view.state != "quarantined"]
         held = {view.sequence: _held_during(view.sequence, view.until_ms) for view in views}
         if (oldest := min(held)) == number:
@@ -49,16 +50,18 @@ class Consumer:
 
 
 def _length_ms(number: int) -> int:
+    """Return the length of an item's lease or delay, which is longer for an older item."""
     return 10_000 - number
 
 
 def _held_during(number: int, until_ms: int) -> range:
+    """Return the times at which an item is unavailable, also on a clock that was set back."""
     return range(until_ms - 2 * _length_ms(number), until_ms)
 
 
-def draw_buffer_sizes(twin: SpecMachine) -> None:
+def draw_buffer_sizes(machine: SpecMachine) -> None:
     """Shrink the queue's buffers, which the few records of a model would never fill."""
     for module in (compaction, segments):
-        twin.clean_up.enter_context(patch.object(module, "BATCH_BYTES", twin.draw(50, 500)))
+        machine.clean_up.enter_context(patch.object(module, "BATCH_BYTES", machine.draw(50, 500)))
     # A negative number takes back the entries that the heaps may have for each item.
-    twin.clean_up.enter_context(patch.object(state, "STALE_MAX", twin.random.randint(-8, 2)))
+    machine.clean_up.enter_context(patch.object(state, "STALE_MAX", machine.random.randint(-8, 2)))

@@ -1,4 +1,4 @@
-"""Run a `DeliveryQueue` on a simulated disk, and stop it before each step of Delivery.tla.
+"""A `DeliveryQueue` on a simulated disk, which stops before each step of Delivery.tla.
 
 The specification divides each record into two *cells*, so that a torn write can leave one of them.
 Here, the second cell is the last eight bytes of the record. Records have these names:
@@ -36,8 +36,8 @@ class System:
     `call` is the call in progress, and `queue` is None until the process has opened the queue.
     """
 
-    def __init__(self, twin: SpecMachine) -> None:
-        self._limits = _draw_limits(twin)
+    def __init__(self, machine: SpecMachine) -> None:
+        self._limits = _draw_limits(machine)
         self.consumer = Consumer()
         self.host = Host(None)
         self.process = self.host.start()
@@ -94,17 +94,19 @@ class System:
         return cells
 
 
-def _draw_limits(twin: SpecMachine) -> dict[str, int]:
+def _draw_limits(machine: SpecMachine) -> dict[str, int]:
     """Return limits with which the queue admits, adds segments and compacts as the model does."""
-    room, items, segments = map(twin.model.constant, ("Room", "SeqMax", "SegMax"))
-    if not twin.model.constant("CompactMax"):  # The model then ends when its log is full.
-        segments = max(segments, items + 1) + twin.draw(0, 3)
+    room, items, segments = map(machine.model.constant, ("Room", "SeqMax", "SegMax"))
+    if not machine.model.constant("CompactMax"):  # The model then ends when its log is full.
+        segments = max(segments, items + 1) + machine.draw(0, 3)
     # Admission reserves a whole segment of this size for each item, and one more to finish them.
     assert items < segments, "no real queue with so few segments admits the items of this model"
-    segment_bytes = 66 * room + twin.draw(0, 3)  # One or two records of any kind fit, and no more.
+    segment_bytes = 66 * room + machine.draw(
+        0, 3
+    )  # One or two records of any kind fit, and no more.
     return {
-        "max_items": items + twin.draw(0, 3),
-        "max_payload_bytes": twin.draw(1, segment_bytes - 65),
+        "max_items": items + machine.draw(0, 3),
+        "max_payload_bytes": machine.draw(1, segment_bytes - 65),
         "segment_bytes": segment_bytes,
         "max_segments": segments,
     }
@@ -121,6 +123,7 @@ def _halves(name: str, data: bytes) -> list[tuple[str, bytes]]:
 
 
 def _record_name(record: fmt.Record) -> str:
+    """Return the name that the specification gives to a record of a segment."""
     if record.kind is not fmt.Kind.ITEM:
         return f"event{record.sequence}{_EVENTS.get(record.kind) or REASONS[record.body.decode()]}"
     item = fmt.parse_item(record.body)
@@ -131,6 +134,7 @@ def _record_name(record: fmt.Record) -> str:
 
 
 def _meta_name(data: bytes, files: Mapping[str, bytes]) -> str:
+    """Return the name that the specification gives to a manifest or to the format marker."""
     if data == fmt.FORMAT_MARKER:
         return "marker"
     manifest = fmt.parse_manifest(data)

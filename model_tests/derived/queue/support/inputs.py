@@ -1,4 +1,4 @@
-"""These are the inputs of the simulated queue: retry policies, errors of tasks, and bad values."""
+"""The inputs of the simulated queue: tasks, retry policies, errors, and bad values."""
 
 from __future__ import annotations
 
@@ -15,9 +15,20 @@ ROUNDING_S = 0.01  # Two times that should be equal may differ by this much.
 MAX_RETRIES = {"function": 1, "coroutine": 1, "new": 1, "class": 3}
 
 
+class Work(NamedTuple):
+    """A task with a script. Each run takes the next step, and later runs repeat the last step."""
+
+    script: tuple[str | float, ...] = ("succeed",)  # A number sleeps that long, and succeeds.
+    # Only `aio.Queue` runs this task as a coroutine. An old release does not know the name "new".
+    name: str = "coroutine"
+    value: str = "sound"  # The other values are WRITE_ONCE and the keys of DAMAGE and REFUSED.
+
+
 class Delay(NamedTuple):
-    least: float
-    most: float
+    """The range of seconds that a retry may wait."""
+
+    shortest: float
+    longest: float
 
 
 RETRY_IN: dict[type[BaseException], Interval] = {
@@ -75,6 +86,8 @@ WRITE_ONCE = "write once"
 
 
 class Codec:
+    """A JSON codec that can write the argument WRITE_ONCE only once."""
+
     name = JSON.name
 
     def dumps(self, value: object) -> bytes:

@@ -1,4 +1,4 @@
-"""Injects errors at the SQL backend's client library, below all code that handles them."""
+"""Fault injection at the SQL backend's client library, below all code that handles errors."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ TROUBLES: list[Trouble] = ["broken connection", "conflict", "full disk"]
 
 
 class Point(NamedTuple):
-    """Names a moment at which a call of the client library may fail."""
+    """A moment at which a call of the client library may fail."""
 
     name: Literal["begin", "statement", "commit", "answer"]
     """The first three come before that call. "answer" comes after a transaction has committed."""
@@ -40,6 +40,8 @@ def tap(backend: Sql, hook: Hook) -> None:
 
 
 class _Tapped:
+    """A connection that asks a hook at each `Point` whether to fail."""
+
     def __init__(self, connection: Connection, engine: str, hook: Hook) -> None:
         self._connection = connection
         self._engine = engine
@@ -76,6 +78,7 @@ class _Tapped:
         return method(statement, values)
 
     def _committing(self, call: Callable[[], Any], is_write: bool) -> Any:
+        """Make a call that commits, with a fault injection point on each side."""
         self._pass(Point("commit", is_write))
         result = call()
         self._is_write = None
@@ -83,6 +86,7 @@ class _Tapped:
         return result
 
     def _pass(self, point: Point) -> None:
+        """Raise the error that the hook chooses for this point, if any."""
         if (trouble := self._hook(point)) is None:
             return
         if trouble == "broken connection":

@@ -1,7 +1,7 @@
 """Workers that run `Disk` on one simulated host, and their logs in the terms of Wal.tla.
 
 Each call runs on a thread of its own, which stops before the first system call of each step. The
-twin draws the ids, values and due times, the sizes of reads, and where a line is torn.
+machine draws the ids, values and due times, the sizes of reads, and where a line is torn.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ ROTATE_BYTES = 800
 """The lines of a model's tasks never fill a log of this size."""
 
 FILLER = "filler"
-"""This task only fills a log, and the specification does not know it."""
+"""A task that only fills a log, and that the specification does not know."""
 
 FIRST_CALL = {
     "Write": "append",
@@ -67,8 +67,8 @@ class Members(NamedTuple):
 
     @staticmethod
     def of(now: Iterable[Any], outcomes: Collection[frozenset[Any]]) -> Members:
-        most = frozenset[Any]().union(*outcomes)
-        return Members(frozenset(now), most.intersection(*outcomes), most)
+        possible = frozenset[Any]().union(*outcomes)
+        return Members(frozenset(now), possible.intersection(*outcomes), possible)
 
 
 class Logs(NamedTuple):
@@ -99,8 +99,8 @@ class Worker:
     and `check_result` judges what it returns otherwise.
     """
 
-    def __init__(self, host: Host, twin: SpecMachine, codec: Codec) -> None:
-        self._twin = twin
+    def __init__(self, host: Host, machine: SpecMachine, codec: Codec) -> None:
+        self._machine = machine
         self._codec = codec
         self._process = host.start(WorkerFs)
         self.fs: Any = self._process.fs
@@ -112,7 +112,7 @@ class Worker:
         self._open()
 
     def _open(self) -> None:
-        self._frequency = self._twin.draw(1, 1000) / 8
+        self._frequency = self._machine.draw(1, 1000) / 8
         self.disk = Disk(
             STORE,
             PREFIX,
@@ -137,6 +137,7 @@ class Worker:
         self._check_end()
 
     def append(self, function: Callable[[], object], is_full: bool) -> None:
+        """Begin a call that appends. With `is_full`, it must find the log full."""
         if is_full and not self.wal.needs_rewrite:
             self._fill_log()
         self._has_appended = True
@@ -154,7 +155,10 @@ class Worker:
 
     def sync(self) -> None:
         """Sync the log. After an append, a tick does the same once the fsync is due."""
-        by_tick, self._has_appended = self._has_appended and self._twin.random.randrange(2), False
+        by_tick, self._has_appended = (
+            self._has_appended and self._machine.random.randrange(2),
+            False,
+        )
         if by_tick:
             due_at = self.fs.now() + self._frequency
             assert self.disk.tick(due_at - 0.01) == due_at, "the fsync is due at another time"
@@ -179,7 +183,7 @@ class Worker:
             return
         if call.name == "append":
             fd, data = call.arguments
-            SimFs.append(self.fs, fd, data[: self._twin.random.randint(0, data.index(b"\n"))])
+            SimFs.append(self.fs, fd, data[: self._machine.random.randint(0, data.index(b"\n"))])
         self.step(OSError(errno.ENOSPC, "injected error"))
 
     def kill(self) -> None:
@@ -195,6 +199,7 @@ class Worker:
         return call.name in FIRST_CALL.values() and not call.name == last == "append"
 
     def _check_end(self) -> None:
+        """Check the result or the error of the call if it has ended, and reopen after a close."""
         if self.call is None or self.call.next_call is not None:
             return
         call, self.call = self.call, None
@@ -213,23 +218,26 @@ class Worker:
 class System:
     """A host with a directory of logs. Each log has the same number as in the specification."""
 
-    def __init__(self, twin: SpecMachine) -> None:
-        self._twin = twin
-        self._codec = twin.random.choice(CODECS)
-        self._id_prefix = text(twin.draw(0, 12))
+    def __init__(self, machine: SpecMachine) -> None:
+        self._machine = machine
+        self._codec = machine.random.choice(CODECS)
+        self._id_prefix = text(machine.draw(0, 12))
         self._added: dict[str, PendingTask] = {}
         self._names: dict[int, str] = {}
         self._host = Host({FOREIGN_FILE: b""})
-        twin.clean_up.callback(self._host.close)
-        twin.clean_up.enter_context(patch.object(lines, "CHUNK_BYTES", 512 // twin.draw(1, 32)))
-        twin.clean_up.enter_context(patch.object(wal, "LINES_PER_WRITE", twin.draw(1, 2)))
-        twin.clean_up.enter_context(patch.object(wal, "ROTATE_BYTES", ROTATE_BYTES))
+        machine.clean_up.callback(self._host.close)
+        machine.clean_up.enter_context(
+            patch.object(lines, "CHUNK_BYTES", 512 // machine.draw(1, 32))
+        )
+        machine.clean_up.enter_context(patch.object(wal, "LINES_PER_WRITE", machine.draw(1, 2)))
+        machine.clean_up.enter_context(patch.object(wal, "ROTATE_BYTES", ROTATE_BYTES))
         self._start_workers()
 
     def path(self, file: int) -> str:
         return f"{STORE}/{self._names.get(file, NEVER_CREATED)}"
 
     def number_new_file(self, file: int) -> None:
+        """Give the log that was just created its number in the specification."""
         logs = self._logs()
         [name] = logs.keys() - self._names.values()
         self._names[file], self._nodes[file] = name, logs[name]
@@ -237,8 +245,8 @@ class System:
     # THE CALLS.
 
     def add(self, name: str, task: str, is_full: bool) -> None:
-        worker, random = self.workers[name], self._twin.random
-        task_id, value = f"{self._id_prefix}/{task}", [text(self._twin.draw(0, 40))]
+        worker, random = self.workers[name], self._machine.random
+        task_id, value = f"{self._id_prefix}/{task}", [text(self._machine.draw(0, 40))]
         due_at = worker.fs.now() + random.randint(-99, 99) / 8 if random.randrange(2) else None
         self._added[task] = task_id, value, due_at
         if random.randrange(2):
@@ -252,25 +260,25 @@ class System:
 
     def adopt(self, name: str, file: int) -> None:
         """Begin a call that adopts, and whose listing of the directory has only this log."""
-        worker, had, wants_all = self.workers[name], self._waiting(name), self._twin.draw(0, 1)
+        worker, had, wants_all = self.workers[name], self._waiting(name), self._machine.draw(0, 1)
 
         def check(result: list[PendingTask]) -> None:
             tasks, has = {task_of(task[0]) for task in result}, self._waiting(name)
-            least = has if wants_all else has - had
-            assert least <= tasks <= has, f"the call has returned the tasks {tasks}"
+            required = has if wants_all else has - had
+            assert required <= tasks <= has, f"the call has returned the tasks {tasks}"
             assert sorted(result) == sorted(map(self._added.__getitem__, tasks)), "a task differs"
 
         worker.fs.next_listing = [FOREIGN_FILE, self._names.get(file, NEVER_CREATED)]
         worker.begin(worker.disk.pending_tasks if wants_all else worker.disk.adopt_tasks, check)
 
     def _waiting(self, name: str) -> frozenset[str]:
-        return frozenset(self._twin.state["me"][name]["waiting"])
+        return frozenset(self._machine.state["me"][name]["waiting"])
 
     # THE FAULTS.
 
     def kill(self, name: str) -> None:
         self.workers[name].kill()
-        self.workers[name] = Worker(self._host, self._twin, self._codec)
+        self.workers[name] = Worker(self._host, self._machine, self._codec)
 
     def delete(self, file: int) -> None:
         self._host.machine.unlink(self.path(file))
@@ -296,7 +304,8 @@ class System:
         self._nodes = {file: logs[name] for file, name in self._names.items() if name in logs}
         self._known: tuple[int, Logs] | None = None
         self.workers = {
-            name: Worker(self._host, self._twin, self._codec) for name in self._twin.state["me"]
+            name: Worker(self._host, self._machine, self._codec)
+            for name in self._machine.state["me"]
         }
 
     # THE STATE.
@@ -308,7 +317,10 @@ class System:
             crash = Moment(disk)
             now = self._numbers(node.number for node in self._logs().values())
             entries = crash.entries(directory.number)
-            names = [self._numbers(it[name] for name in it if _is_log(name)) for it in entries]
+            names = [
+                self._numbers(listing[name] for name in listing if _is_log(name))
+                for listing in entries
+            ]
             logs = Members.of(now, names)
             content = {
                 file: Members.of(
@@ -334,12 +346,13 @@ class System:
 
     def locked_by(self, name: str) -> frozenset[int]:
         fs, locks = self.workers[name].fs, self._host.machine.locks
-        return self._numbers(inode for inode, it in locks.items() if fs.has(it))
+        return self._numbers(inode for inode, lock in locks.items() if fs.has(lock))
 
     def _logs(self) -> dict[str, Node]:
         return {name: node for name, node in self._host.inodes().items() if _is_log(name)}
 
     def _numbers(self, inodes: Iterable[int]) -> frozenset[int]:
+        """Return the numbers that the specification gives to these inodes."""
         numbers, logs = {node.number: file for file, node in self._nodes.items()}, set(inodes)
         assert logs <= numbers.keys(), "a file that the specification has forgotten is still there"
         return frozenset(numbers[inode] for inode in logs)
