@@ -43,6 +43,7 @@ _SHAPES_MAX = 6
 _SCENARIOS_MIN = 4
 """If a store has fewer shapes of rare call than this, some shapes get a second scenario."""
 _FIRST_CALLS = 9
+"""The number of calls that show what is usual. The short scenarios interrupt such early calls."""
 _CALLS_BEFORE_RESTART = 2
 _DISCARDING = frozenset((Action.TRUNCATE, Action.REPLACE, Action.DELETE))
 
@@ -167,7 +168,9 @@ def _rare_calls(workload: Workload, steps: Sequence[Step]) -> Iterator[RareCall]
     for step in steps:
         shapes[step.method].append(step.shape)
     usual = {method: mode(method_shapes[:_FIRST_CALLS]) for method, method_shapes in shapes.items()}
-    unusual = [step for step in steps if step.shape and step.shape != usual[step.method]]
+    unusual = [
+        step for step in steps[_FIRST_CALLS:] if step.shape and step.shape != usual[step.method]
+    ]
     seen: Counter[tuple[str, Shape]] = Counter()
     for index, step in enumerate(unusual):
         seen[step.method, step.shape] += 1
@@ -209,14 +212,14 @@ def _scenario(
 
 
 def _sample(candidates: Sequence[RareCall], samples: int) -> list[RareCall]:
-    """Return the cheapest call of each shape, and then other cheap calls that discard data.
+    """Return one call of each shape, and then other cheap calls that discard data.
 
-    Among those, each pair of a method and a shape comes at most twice, and in only one workload.
+    Among cheap calls, that of the earlier workload wins, because it has more records to lose.
     """
     firsts: dict[Shape, RareCall] = {}
     workloads: dict[tuple[str, Shape], str] = {}
     others = []
-    for rare in sorted(candidates, key=lambda rare: rare.step.cost):
+    for rare in sorted(candidates, key=lambda rare: max(_CHEAP, rare.step.cost)):
         step = rare.step
         workload = workloads.setdefault((step.method, step.shape), step.workload)
         if step.shape not in firsts:
@@ -224,6 +227,7 @@ def _sample(candidates: Sequence[RareCall], samples: int) -> list[RareCall]:
         elif _discards(step) and step.cost <= samples * _CHEAP and step.workload == workload:
             others.append(rare)
     chosen = sorted(firsts.values(), key=lambda rare: not _discards(rare.step))
+    others.sort(key=lambda rare: rare.step.cost)
     room = max(0, samples * _SCENARIOS_MIN - len(chosen))
     return chosen[: samples * _SHAPES_MAX] + others[:room]
 

@@ -19,6 +19,7 @@ import base64
 import enum
 import math
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from itertools import islice
 from random import Random
 from typing import NamedTuple
 
@@ -393,7 +394,8 @@ def _now_ms(history: Sequence[Call]) -> int:
 
 def _claim_of(operation: Operation, history: Sequence[Call]) -> Json:
     """Return the number and receipt of the claim that an operation names, or an unknown number."""
-    results = (call.result for call in history if call.method == "claim" and call.returned)
-    claims = [{"seq": 10**6, "receipt": None}, *(result for result in results if "seq" in result)]
-    claim = claims[max(0, len(claims) - int(operation.key or 1))]
+    results = (call.result for call in reversed(history) if call.method == "claim")
+    claims = (result for result in results if result and "seq" in result)
+    earlier = islice(claims, int(operation.key or 1) - 1, None)
+    claim = next(earlier, {"seq": 10**6, "receipt": None})
     return {"seq": claim["seq"], "receipt": claim["receipt"]}
