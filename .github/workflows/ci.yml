@@ -1,4 +1,4 @@
-# Runs .ci/run on the oldest and the newest Python that we support.
+# Runs each part of .ci/run as a job, on the oldest and the newest Python that we support.
 name: CI
 
 on:
@@ -16,7 +16,8 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        python: ["3.11", "3.14"]
+        python: ["3.11", "3.15"]
+        part: [tests, models, suite, ordinary]
     # The script expects root on Debian. It needs privileges because some tests mount file systems.
     container:
       image: python:${{ matrix.python }}-bookworm
@@ -24,5 +25,5 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - name: Let root use the checkout
-        run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: .ci/run
+        run: git config --global --add safe.directory '*'
+      - run: .ci/run ${{ matrix.part }}
