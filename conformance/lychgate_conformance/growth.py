@@ -117,7 +117,8 @@ def grow(backend: BackendUnderTest, selection: str, samples: int) -> tuple[Growt
     rare_calls = tuple(
         replace(rare, is_repeatable=_happens_again(backend, rare)) for rare in chosen
     )
-    left_out = {rare.step.shape for rare in candidates} - {rare.step.shape for rare in chosen}
+    left_out = {(rare.step.method, rare.step.shape) for rare in candidates}
+    left_out -= {(rare.step.method, rare.step.shape) for rare in chosen}
     return Growth(rare_calls, len(left_out), tuple(ends), methods), findings
 
 
