@@ -174,7 +174,10 @@ def _earliest(bad: BadState, sync: MissingSync) -> MissingSync:
 
 
 def _steps(crashes: Crashes, syncs: list[MissingSync]) -> tuple[str, ...]:
-    """Say where each fsync belongs. One that an operation needs in each call is named once."""
+    """Say where each fsync belongs. One that an operation needs in each call is named once.
+
+    A missing fsync belongs between the micro-ops `log[sync.at - 1]` and `log[sync.at]`.
+    """
     log = crashes.recording.disk.log
     steps: dict[object, str] = {}
     in_call: Counter[object] = Counter()

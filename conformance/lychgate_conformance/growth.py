@@ -125,9 +125,14 @@ def grow(backend: BackendUnderTest, selection: str, samples: int) -> tuple[Growt
 def _run_workload(
     backend: BackendUnderTest, name: str, workload: Workload, cost_max: float
 ) -> tuple[Run, list[Step]]:
-    """Run a workload until it has cost enough or a call fails, and then read the whole store."""
+    """Run a workload until it has cost enough or a call fails, and then read the whole store.
+
+    Return the run and its steps, or no steps if the backend lacks a method that the workload needs.
+    A FILL operation stands for the first N operations of the named workload.
+    """
     steps: list[Step] = []
     stored_bytes, cost = 0, 0.0
+    # This FILL never runs. The runner watches system calls only if a scenario has a middle part.
     watched = Scenario(workload.before, (Operation(1, FILL, name),), options=workload.options)
     with running(backend, watched) as runner:
         runner.do(workload.before)
@@ -144,6 +149,7 @@ def _run_workload(
             if cost > cost_max:
                 break
         runner.do(ending(backend))
+    # The returned scenario repeats this run. A failed call is not in `steps`, so it adds one to N.
     has_failed = cost <= cost_max
     done = (*workload.before, Operation(1, FILL, name, len(steps) + has_failed))
     run = replace(runner.run, scenario=Scenario(done, options=workload.options))

@@ -221,6 +221,7 @@ class Held:
                     continue
             with suppress(OSError):  # The server has closed it first.
                 connection.shutdown(socket.SHUT_RDWR)
+        # A response is (result, -errno, flags), and argument 2 of a send is its length.
         if self.name in ("write", "sendto"):  # The kernel takes the bytes before it knows.
             self._call.answer((self._args[2], 0, 0))
         else:
@@ -257,7 +258,10 @@ class Held:
             resource.prlimit(process, resource.RLIMIT_FSIZE, old_limits)
 
     def _short_read(self, length: int) -> None:
-        """Read `length` bytes for the worker, because seccomp cannot change a call's arguments."""
+        """Read `length` bytes for the worker, because seccomp cannot change a call's arguments.
+
+        The variants of `pread` have their offset in argument 3.
+        """
         if self.name.startswith("p"):
             data = procfs.read(f"/proc/{self.thread}/fd/{self._fd}", length, self._args[3])
         else:
@@ -270,7 +274,10 @@ class Held:
         self._call.answer((len(data), 0, 0))
 
     def _start_and_size(self) -> tuple[int, int]:
-        """Return the offset at which a read or a write begins, and the size of its file."""
+        """Return the offset at which a read or a write begins, and the size of its file.
+
+        The variants of `pread` and `pwrite` have that offset in argument 3.
+        """
         size = os.stat(f"/proc/{self.thread}/fd/{self._fd}").st_size
         offset, flags = procfs.offset_and_flags(self.thread, self._fd)
         if self.name in _WRITES and flags & os.O_APPEND:

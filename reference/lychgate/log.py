@@ -42,6 +42,7 @@ class Escaping(logging.Filter):
 
 
 def _traceback(error: BaseException) -> str:
+    """Format a traceback with its messages escaped, so that none can forge a line of the log."""
     text = "".join(traceback.format_exception(error)).rstrip("\n")
     for said in sorted(_messages(error), key=len, reverse=True):
         text = text.replace(said, escaped(said))

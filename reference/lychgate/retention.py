@@ -41,7 +41,10 @@ class Sweeps:
         self.due_at = -math.inf
 
     def begin(self, now: float) -> bool:
-        """Return True if the caller must sweep now. Other callers then get False for a while."""
+        """Return True if the caller must sweep now. Other callers then get False for a while.
+
+        A sweep that is more than a period away is due too, because the clock was set back.
+        """
         if self.due_at - self.period <= now < self.due_at:
             return False
         self.due_at = now + self.interval

@@ -47,6 +47,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
+    """Run the suite on the chosen mutants, and fail if it misses one."""
     noted = trial.suite_mutants()
     known = (
         {name: mutant for name, mutant in catalogue().items() if mutant.backend}

@@ -62,6 +62,7 @@ def blame(timeline: Timeline, cut: Cut, is_bad: IsBad) -> Blame:
     first_loss = min(
         (at for positions in _losses(timeline, cut).values() for at in positions), default=0
     )
+    # Both are indices into `moments`, and -1 means that even the first moment may be bad.
     good, bad = bisect_right(moments, first_loss) - 1, bisect_left(moments, cut.at)
     if not _losses(timeline, cut):
         good = -1
@@ -85,7 +86,10 @@ def blame(timeline: Timeline, cut: Cut, is_bad: IsBad) -> Blame:
 
 
 def _lost_by_sync(timeline: Timeline, cut: Cut) -> dict[MissingSync, set[int]]:
-    """Group the changes that a crash loses, wholly or in part, by the sync that covers them."""
+    """Group the changes that a crash loses, wholly or in part, by the sync that covers them.
+
+    Leave out those that a failed sync has already discarded, because no later sync saves them.
+    """
     groups: defaultdict[MissingSync, set[int]] = defaultdict(set)
     for number in sorted({*cut.lost, *_torn(timeline, cut)}):
         if timeline.discarded.get(number, cut.at + 1) > cut.at:

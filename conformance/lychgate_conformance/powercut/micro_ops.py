@@ -371,6 +371,7 @@ class Recorder:
             log.append(SizeSet(len(log), call, inode, before, size, Growth.STRETCH))
             return
         del buffer[size:]
+        # This rounds up, so `last` is the first unit that needs no zeroing.
         last = -(-max(before, len(node.base_raw)) // unit)
         for number in range(size // unit, last):
             content = bytes(buffer[number * unit : (number + 1) * unit])

@@ -75,6 +75,7 @@ class Model:
         crash may lose the directory's names only until the next change in the log. For the same
         reason, a sync cannot have been `hollow` (successful but void) if a change follows it.
         """
+        # The moment just after the micro-op `log[N]` is N + 1.
         later = (at + 1 for at in range(sync.index, len(log)) if isinstance(log[at], Change))
         if self.lying_flush:
             return None

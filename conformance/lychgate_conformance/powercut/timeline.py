@@ -95,7 +95,10 @@ class Timeline:
         return part
 
     def with_syncs(self, syncs: Iterable[MissingSync]) -> Timeline:
-        """Return the timeline of the same run with more syncs. No position in the log shifts."""
+        """Return the timeline of the same run with more syncs. No position in the log shifts.
+
+        A sync at moment N covers the micro-ops before `log[N]`, which are durable from N + 1 on.
+        """
         fixed = copy.copy(self)
         fixed.settled_at, fixed._all_settled_at = dict(self.settled_at), []
         sync_moments: defaultdict[MissingSync, list[int]] = defaultdict(list)
@@ -217,6 +220,7 @@ def _metadata_rules(timeline: Timeline, floating: set[int]) -> Iterator[tuple[in
             (number, earlier) for earlier in {last[chain] for chain in follows if chain in last}
         )
         last.update(dict.fromkeys(joins, number))
+        # A rename between directories is two adjacent changes with one index in the log.
         is_half = number + 1 in included and changes[number + 1].index == op.index
         if is_half and not model.split_cross_rename:
             yield from ((number, number + 1), (number + 1, number))
@@ -263,6 +267,10 @@ class _Syncs:
     """The moment at which a sync makes each change of a log durable, or fails and discards it."""
 
     def __init__(self, timeline: Timeline) -> None:
+        """Go through the syncs, and note from which moment each change is durable or discarded.
+
+        `seen`, `issued`, `covered` and `all_synced` count changes, and not positions in the log.
+        """
         self._changes, self._model = timeline.replay.changes, timeline.model
         self._disk = timeline.replay.disk
         self.settled_at: dict[int, int] = {}

@@ -203,6 +203,7 @@ class _CheckerSearch:
         )
         if blamed.sync is None or not fix.helps:
             return (None,)
+        # This is the system call of the last micro-op before the crash.
         step = self.run.recording.step_of(blamed.cut.at - 1)
         return blamed.sync.scope, "" if step is None else short(step).partition(" ")[0]
 
@@ -232,6 +233,7 @@ class _CheckerSearch:
     def _file_systems(self, bad: list[Cut], is_bad: Callable[[Cut], bool]) -> list[str]:
         """Return the file systems that can leave a bad state at the moments of these states."""
         bad_moments = sorted({cut.at for cut in bad})
+        # We try only about a dozen evenly spread moments, to limit the calls of the checker.
         moments = sorted({bad[0].at, *bad_moments[:: len(bad_moments) // 12 + 1], bad_moments[-1]})
         timelines = {name: Timeline(self.run.replay, model) for name, model in FILE_SYSTEMS.items()}
         return [

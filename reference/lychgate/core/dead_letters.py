@@ -143,6 +143,8 @@ class DeadLetters:
     def _publish(self, copy: int, lock: LockFile) -> None:
         """Make the temporary file the live file, durably."""
         self._fs.fsync(copy)  # FsyncCopy
+        # If we fail before the rename is durable, the flag makes the next writer copy again.
+        # `prepare`, `add` and `remove` clear it when they have succeeded.
         lock.set_dirty()  # SetFlag
         self._fs.rename(self._temporary_path, self._live_path)  # Rename
         self._fs.fsync_dir(dirname(self._live_path))  # FsyncDir

@@ -26,6 +26,7 @@ def seal(body: bytes) -> bytes:
 
 
 def body_of(line: bytes) -> bytes:
+    """Return a line without its checksum header and its newline."""
     return line[HEADER_BYTES:-1]
 
 

@@ -80,6 +80,7 @@ class LockFile:
         return self.flag() == clean_flag(self._fs.boot())
 
     def set_dirty(self, flag: bytes = DIRTY_FLAG) -> None:
+        """Tell the next holder of the lock that the store's files may not be durable."""
         if self._fs.overwrite(self._fd, 0, flag) < FLAG_BYTES:
             raise OSError(errno.EIO, "the write of the dirty flag was short", self._path)
 

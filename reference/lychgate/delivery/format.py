@@ -116,6 +116,7 @@ class ItemBody(NamedTuple):
 
 
 def _crc(place: Place, header: bytes, body: bytes) -> int:
+    """Return a checksum that covers the place too, so that a record is invalid anywhere else."""
     return crc32(body, crc32(header, crc32(_PLACE.pack(*place))))
 
 
@@ -244,6 +245,7 @@ class Manifest:
 
 
 def encode_manifest(manifest: Manifest) -> bytes:
+    """Return the bytes of a manifest. Bytes 40 to 43 are the checksum of all before them."""
     data = _MANIFEST.pack(
         MANIFEST_MAGIC,
         VERSION,
@@ -266,6 +268,7 @@ def parse_manifest(data: bytes) -> Manifest | str:
         return "no manifest begins and ends here"
     if version != VERSION:
         return f"a manifest of version {version}; this engine knows {VERSION}"
+    # The checksum covers the 40 bytes before it. Bytes 5 to 7 are padding.
     if crc != crc32(data[:40]) or any(data[5:8]):
         return "the checksum is wrong"
     if (segment == 0) != (offset == 0):

@@ -107,7 +107,11 @@ def item_size(payload: int, reason: int) -> int:
 
 
 def worst_size(limits: Capacity, payload: int, reason: int, quarantined: bool) -> int:
-    """Return the bytes that the queue reserves for an item."""
+    """Return the bytes that the queue reserves for an item.
+
+    It may still be quarantined with the longest reason. The room for one claim keeps a full queue
+    from compacting at every claim.
+    """
     if quarantined:
         return item_size(payload, reason)
     needed = item_size(payload, limits.max_reason_bytes)
@@ -128,5 +132,8 @@ def ends_at(now_ms: int, length_ms: int) -> int:
 
 
 def holds(until_ms: int, length_ms: int, now_ms: int) -> bool:
-    """Return True if a lease or delay still holds its item at `now_ms`."""
+    """Return True if a lease or delay still holds its item at `now_ms`.
+
+    Without the lower bound, a clock that was set back by a year would hold the item for a year.
+    """
     return until_ms - 2 * length_ms <= now_ms < until_ms

@@ -104,6 +104,10 @@ def _read_manifest(log: Log) -> Manifest:
 
 
 def _read_segments(found: Found, numbers: list[int]) -> None:
+    """Open and replay the segments, which are numbered from 1 without a gap.
+
+    `numbers` are those in the directory. `boundary[0]` is the last that the manifest promises.
+    """
     log = found.log
     for number in range(1, max((*numbers, log.boundary[0])) + 1):
         path = log.segment_path(number)
@@ -120,6 +124,8 @@ def replay(found: Found, segment: Segment, data: bytes, last: bool) -> Truncatio
     """Apply the records of a segment. Return the torn record at its end, if there is one.
 
     Raises DeliveryCorrupt.
+
+    `log.boundary` is the segment number and the offset that the manifest says the log reaches.
     """
     log = found.log
     path = log.segment_path(segment.number)
@@ -141,12 +147,15 @@ def replay(found: Found, segment: Segment, data: bytes, last: bool) -> Truncatio
 
 
 def _judge_bad(log: Log, segment: Segment, data: bytes, bad: Bad, last: bool, path: str) -> None:
-    """Raise DeliveryCorrupt unless a crash during the last append explains the bytes."""
+    """Raise DeliveryCorrupt unless a crash during the last append explains the bytes.
+
+    `log.boundary` may include the first byte of the last record, which may still be torn.
+    """
     if bad.foreign:
         raise DeliveryCorrupt(path, bad.offset, bad.what)
     if not last:
         raise DeliveryCorrupt(path, bad.offset, f"{bad.what}, and there are later segments")
-    if (segment.number, bad.offset + 1) < log.boundary:  # `record_end` explains the 1.
+    if (segment.number, bad.offset + 1) < log.boundary:
         raise DeliveryCorrupt(path, bad.offset, f"{bad.what}, before the end of the log")
     valid = later(data, bad.offset, log.generation, segment.number)
     if valid is not None:

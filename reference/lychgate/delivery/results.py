@@ -89,6 +89,7 @@ def cut_reason(reason: str | bytes, size: int) -> bytes:
     if not isinstance(reason, str):
         raise Refused("a reason must be text or bytes")
     data = reason.encode("utf-8", "surrogatepass")
+    # In UTF-8, a byte of the form 10xxxxxx continues a character.
     while size < len(data) and size > 0 and data[size] & 0xC0 == 0x80:
         size -= 1
     return data[:size]

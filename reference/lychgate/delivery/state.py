@@ -51,6 +51,7 @@ class LiveItem:
         return item_size(self.payload_bytes, len(self.reason))
 
     def worst(self, limits: Capacity) -> int:
+        """Return the bytes that the queue reserves for this item, whatever happens to it."""
         quarantined = self.state is State.QUARANTINED
         return worst_size(limits, self.payload_bytes, len(self.reason), quarantined)
 
@@ -170,7 +171,10 @@ class ItemIndex:
         self._latest_ms = max(begins, default=0)
 
     def choose(self, now_ms: int) -> LiveItem | None:
-        """Return the item with the lowest number among those that can be claimed, or None."""
+        """Return the item with the lowest number among those that can be claimed, or None.
+
+        `_timed` is a heap of (until_ms, sequence). At that time, the number moves to `_ready`.
+        """
         if now_ms < self._latest_ms:  # The clock was set back, so we check every lease again.
             self._sort_anew()
             self._ready = [s for s, item in self.items.items() if item.available(now_ms)]

@@ -153,6 +153,7 @@ class DeadTasks:
         self._expects_file = True
 
     def _alone(self, action: str, method: Callable[[], R], definite: bool = True) -> R:
+        """Call a method of the core while no other thread of this process uses it."""
         return self.writers.alone(partial(self._call, action, method, definite))
 
     def _call(self, action: str, method: Callable[[], R], definite: bool) -> R:
@@ -170,6 +171,7 @@ class DeadTasks:
                 self._report_missing_file()
 
     def _report_missing_file(self) -> None:
+        """Warn once that the file was deleted. A new store has no file yet, and gets no warning."""
         if self._expects_file:
             self._expects_file = False
             self._stats.count("dead_files_missing")

@@ -41,6 +41,7 @@ def count_tasks(fs: Fs, directory: str, prefix: str, codec: Codec, stats: Stats)
 
 
 def _times(fs: Fs, log: int, codec: Codec) -> Times:
+    """Return by id when each task is due, and since when it waits (None while it runs)."""
     times: Times = {}
     written_at = fs.status(log).modified_at  # This stands in for the time that a chosen id lacks.
     for line in replay(fs, log).tasks.values():
@@ -52,6 +53,7 @@ def _times(fs: Fs, log: int, codec: Codec) -> Times:
 
 
 def _has_owner(fs: Fs, log: int) -> bool:
+    """Return True if the log is locked, as it is for as long as its worker has it open."""
     is_orphan = fs.try_lock(log)
     if is_orphan:
         fs.unlock(log)

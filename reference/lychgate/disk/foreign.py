@@ -108,6 +108,7 @@ def deleted(live_path: str) -> str:
 
 
 def _flag(fs: Fs, lock_path: str) -> bytes | None:
+    """Return the clean or dirty flag in the lock file, or None if that file is missing."""
     with suppress(FileNotFoundError), closing(fs, fs.open(lock_path, OpenMode.READ)) as fd:
         return fs.read(fd, 0, FLAG_BYTES)
     return None

@@ -58,6 +58,7 @@ def _fits(line: bytes) -> bytes:
 
 
 def _payload(codec: Codec, value: object) -> bytes:
+    """Return a value as plain JSON, or else as `=codec=base64`, which has no newline."""
     name, data = encode_value(codec, value)  # What can be read can be written back (D39).
     if name == JSON.name and not isinstance(value, Undecodable):
         return data
@@ -191,6 +192,7 @@ class IdFilter:
 
 def parse_dead(codec: Codec, body: bytes) -> DeadTask | None:
     """Return the dead task in the body of a valid line, or None if the line is foreign."""
+    # A JSON context is the last field. We decode it apart, so a bad one spoils no other field.
     head, found, tail = body.partition(_CONTEXT_LAST)
     try:
         fields = json.loads(head + b"}" if found else body)

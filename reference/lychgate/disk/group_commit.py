@@ -70,6 +70,7 @@ class GroupCommit(Generic[T]):
         return self._unless_nested(self._in_turn, function)
 
     def _submit(self, items: list[T]) -> None:
+        """Lead a new batch, or join one and wait. Start again if its leader has never written."""
         while True:
             mine: Batch[T] = Batch(self._threads.lock())
             with mine.led:
@@ -97,6 +98,7 @@ class GroupCommit(Generic[T]):
             return self._newest
 
     def _lead(self, batch: Batch[T]) -> None:
+        """Write a batch, and leave the result in it for the threads that have joined it."""
         try:
             self._in_turn(partial(self._close_and_write, batch))
         except LychgateError as error:  # Fail, TimeOut

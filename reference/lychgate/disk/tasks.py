@@ -103,6 +103,7 @@ class Tasks:
             try:
                 self._adopt_orphans()
             except StorageError:
+                # A value is True if `pending` has already returned that task.
                 if all(self._adopted.values()):
                     raise
             keys, self._adopted = self._adopted, {}
@@ -204,6 +205,7 @@ class Tasks:
             raise errors[0]
 
     def _adopt(self, path: str) -> Replay | None:
+        """Adopt a log, or return None if it is locked, gone, foreign or unreadable."""
         try:
             return self._wal.adopt(path) if self._may_adopt(path) else None
         except OSError as error:

@@ -55,6 +55,11 @@ class Timetable:
         return heapq.heappop(self._due) if self.count_due() else None
 
     def count_due(self) -> int:
+        """Make each delayed task due whose time has come, and return the number of due tasks.
+
+        `_delayed` is ordered by monotonic time. A wall clock that jumps ahead brings a task
+        forward, but one that jumps back never postpones it beyond its original deadline.
+        """
         elapsed = self._clock.elapsed()
         lead = self._clock.now() - elapsed
         if abs(lead - self._lead) > _JUMP_S:

@@ -436,6 +436,7 @@ class Sql:
             )
 
     def _transact(self, step: str, work: Callable[[Connection], R]) -> R:
+        """Run a transaction. If its outcome is unknown, `pending_tasks` rereads our claims."""
         try:
             return self._pool.transact(step, work)
         except BaseException as error:
@@ -444,6 +445,7 @@ class Sql:
             raise
 
     def _caller(self) -> _Caller:
+        """Return this process's id and claims as a worker. A forked child gets its own."""
         self._pool.check_open()
         pid = self._clock.pid()
         if pid not in self._callers:

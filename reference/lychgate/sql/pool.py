@@ -116,6 +116,7 @@ class Pool:
             watch(self)
 
     def _start(self) -> None:
+        """Begin without connections, in a new pool or in a forked child."""
         self._has_inherited = is_inherited(self.driver.shown)
         self._free = self._threads.condition()  # This lock guards the following fields.
         self._lanes = {
@@ -126,6 +127,7 @@ class Pool:
         self._born = self._pid()
 
     def _notice_fork(self) -> None:
+        """Start anew after a fork. Keep the parent's connections, so no finalizer closes them."""
         if self._pid() != self._born:
             _ABANDONED.append(self._lanes)
             self._start()
@@ -195,6 +197,11 @@ class Pool:
         lane: _Connections,
         single: bool,
     ) -> R:
+        """Try a transaction once. Raise `_Unfinished` if it had no effect and is worth repeating.
+
+        `is_sound` says that the connection can be used again. `may_commit` says that a commit may
+        have reached the database, so that an error leaves the outcome unknown.
+        """
         connection = self._take(step, lane)
         is_reused = connection is not None
         is_sound = may_commit = False
@@ -242,6 +249,7 @@ class Pool:
             raise
 
     def _borrow(self) -> Connection | None:
+        """Wait for a connection of any lane. Return None if none becomes free in time."""
         me, lanes = _Borrower(), self._lanes.values()
 
         def is_over() -> bool:
@@ -297,6 +305,7 @@ class Pool:
             return lane.idle.pop() if lane.idle else None
 
     def _give(self, lane: _Connections, connection: Connection | None, is_sound: bool) -> None:
+        """Free a place in the lane. Pass a sound connection on or keep it, and close any other."""
         if connection is not None and not is_sound:
             _end(connection)
         with self._free:

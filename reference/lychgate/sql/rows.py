@@ -105,12 +105,15 @@ class DeadRow(NamedTuple):
 
 
 def stored(text: str) -> str:
-    """Return any text in a form that every engine accepts."""
+    """Escape text as in a JSON string. Every engine accepts the result, which is plain ASCII."""
     return id_text(text).decode("ascii")
 
 
 def shown(text: str) -> str:
-    """Undo `stored`. Return text that another program has written unchanged."""
+    """Return the original of a text column, which we escape as JSON so every engine accepts it.
+
+    Text that is not validly escaped comes from another program, and is returned unchanged.
+    """
     text = as_text(text)
     try:
         value = json.loads(f'"{text}"')

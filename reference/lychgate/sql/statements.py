@@ -189,6 +189,7 @@ class Statements:
     ) -> tuple[bool, list[TaskRow]]:
         """Do `delete` and, if it succeeds, `claim`, in one statement. Only PostgreSQL can."""
         rows = db.rows(self._in_dialect(_DELETE_AND_CLAIM), {**fence._asdict(), "slot": slot})
+        # No row means that nothing was deleted, and a NULL id that nothing was claimed.
         return bool(rows), [task_row(row) for row in rows if row[0] is not None]
 
     def dead_letter(self, db: Connection, fence: Fence, row: DeadRow) -> bool:
@@ -200,6 +201,7 @@ class Statements:
     def _replace(
         self, db: Connection, fence: Fence, payload: Payload, changes: str, **values: object
     ) -> bool:
+        """Update a claimed task. Return False if the claim that `fence` names has ended."""
         update = f"UPDATE lychgate_tasks SET codec = :codec, serialized_task = :data, {changes}"
         values = {**values, **fence._asdict(), **payload._asdict()}
         return db.change(self._in_dialect(f"{update} WHERE {_FENCE}"), values) == 1
@@ -296,7 +298,10 @@ class Statements:
         db.change(self._in_dialect(insert), row._asdict())
 
     def dead(self, db: Connection, limit: int | None, offset: int) -> list[Row]:
-        """Return a page of the dead tasks, oldest first."""
+        """Return a page of the dead tasks, oldest first.
+
+        Each query resumes after the last row number, which is column 0 and is not returned.
+        """
         unlimited = 2**62
         page = f"SELECT id, {DEAD_COLUMNS} FROM lychgate_dead_tasks WHERE id > :last ORDER BY id"
         found: list[Row] = []

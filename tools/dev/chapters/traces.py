@@ -64,7 +64,10 @@ def broken_story(switch: Switch) -> Trace:
 
 
 def _behaviour(chapter: Chapter, switch: Switch | None = None) -> Behaviour:
-    """Return the states that TLC has computed for a story, without the skipped actions."""
+    """Return the states that TLC has computed for a story, without the skipped actions.
+
+    In a state, `told` counts the story's finished actions, and `todo` has each caller's next steps.
+    """
     recorded, _ = evidence.behaviour(evidence.load()[switch.model if switch else chapter.name])
     replaced = dict([switch.replacement]) if switch else {}
     states, actions = [recorded[0]], []

@@ -75,7 +75,10 @@ class Window:
     """The number of steps that had returned at the end of the window."""
 
     def moments(self, kept: Sequence[Piece]) -> range:
-        """Return the numbers of steps after which a crash can leave an image with these pieces."""
+        """Return the numbers of steps after which a crash can leave an image with these pieces.
+
+        `done[0]` counts the steps at the start of the window, and `done[N + 1]` those at write N.
+        """
         newest = max((piece.write for piece in kept), default=-1)
         return range(self.done[newest + 1], self.last + 1)
 

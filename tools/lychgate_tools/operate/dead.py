@@ -86,6 +86,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
+    """List, show, retry or remove the chosen dead tasks. Fail if a given id has none."""
     selector_count = sum(map(bool, (args.ids, args.classes or args.errors, args.all)))
     if args.action in ("retry", "remove") and selector_count != 1:
         hint = f"see lychgate dead {args.action} --help"

@@ -95,7 +95,10 @@ class Source:
         return None
 
     def reachable(self, module: str, name: str) -> set[tuple[str, str]]:
-        """Return the definition `name` and every definition that it uses, directly or not."""
+        """Return the definition `name` and every definition that it uses, directly or not.
+
+        Each is a pair of a module and a name. `definitions` has their first line numbers and texts.
+        """
         seen: set[tuple[str, str]] = set()
         todo = [(module, name)]
         while todo:
