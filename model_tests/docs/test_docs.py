@@ -11,6 +11,7 @@ The tests treat the code blocks of a page as follows:
 from __future__ import annotations
 
 import inspect
+import os
 import re
 import shlex
 import subprocess
@@ -128,6 +129,7 @@ def _run(command: list[str], directory: Path) -> subprocess.CompletedProcess[str
     return subprocess.run(
         command,
         cwd=directory,
+        env={**os.environ, "COLUMNS": "100"},  # The pages show output that wraps at this width.
         text=True,
         timeout=120,
         stdin=subprocess.DEVNULL,

@@ -47,7 +47,8 @@ class App:
             return self._stack.enter_context(Disk(self._path / "store"))
         if self.kind == "memory":
             return self._memory
-        return SimpleNamespace(**{name: getattr(self._memory, name) for name in _SEVEN})
+        methods = {name: getattr(self._memory, name) for name in _SEVEN}
+        return SimpleNamespace(capabilities=Memory.capabilities, **methods)
 
     def queue(self, limits: Limits = Limits(), **options: Any) -> Any:
         """Open a queue. Its methods block, even if it is an `aio.Queue`."""

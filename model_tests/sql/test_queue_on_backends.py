@@ -115,6 +115,7 @@ def report_of(target: Target) -> str:
 def test_a_queue_rejects_a_correct_store_or_runs_each_task_once(
     store: str, tmp_path: Path, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.syspath_prepend(request.config.rootpath)  # The workers import this module.
     if store in SERVERS:
         monkeypatch.setenv("LYCHGATE_SQL_URL", request.getfixturevalue(SERVERS[store]).plain_url)
     with Mutant("correct", "", store).running():
