@@ -37,7 +37,7 @@ def test_the_reference_lists_exactly_the_public_names() -> None:
         f"{package}.{name}" for package in packages for name in import_module(package).__all__
     ]
     listed = API_ENTRY.findall((ROOT / "docs" / "api.md").read_text(encoding="utf-8"))
-    assert sorted(listed) == sorted(public)
+    assert sorted(name for name, _ in listed) == sorted(public)
 
 
 def test_the_site_is_not_written_among_other_files(tmp_path: Path) -> None:

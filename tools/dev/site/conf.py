@@ -12,7 +12,7 @@ from pygments.lexers.special import TextLexer
 from lychgate_tools.page import frame
 
 project = html_title = "lychgate"
-extensions = ["myst_parser", "sphinx.ext.autodoc", "sphinx.ext.napoleon", "sphinx.ext.viewcode"]
+extensions = ["myst_parser", "sphinx.ext.autodoc", "sphinx.ext.napoleon"]
 myst_heading_anchors = 4  # A heading gets the id that GitHub gives it, so one link serves both.
 highlight_language = "none"
 smartquotes = False  # They would turn the two hyphens of an option into a dash.

@@ -21,7 +21,7 @@ from lychgate_tools.page import draw
 from lychgate_tools.page.lessons import render
 from lychgate_tools.page.lessons.lesson import LESSONS
 
-API_ENTRY = re.compile(r"(?m)^- \[`([\w.]+)`\]\(.*\)$")
+API_ENTRY = re.compile(r"(?m)^- \[`([\w.]+)`\]\(\.\./(.*)\)$")
 """A line of docs/api.md that stands for the documentation of one public name."""
 
 _PAGES = ("*.md", "docs/**/*.md", "spec/README.md", "spec/*/README.md", "model_tests/README.md")
@@ -37,7 +37,9 @@ def site_sources() -> dict[str, str]:
     """Return the text of every file that Sphinx reads, by its relative path."""
     pages = _read(_PAGES)
     pages |= {f"{markdown.FOLDER}/{chapter.name}.md": _chapter(chapter) for chapter in chapters()}
-    pages["docs/api.md"] = API_ENTRY.sub(lambda entry: _autodoc(entry[1]), pages["docs/api.md"])
+    pages["docs/api.md"] = API_ENTRY.sub(
+        lambda entry: _autodoc(*entry.groups()), pages["docs/api.md"]
+    )
     pages["README.md"] += _navigation(pages["docs/README.md"])
 
     files = _read(["docs/images/*"]) | _teaching_pages()
@@ -70,8 +72,8 @@ def _chapter(chapter: Chapter) -> str:
     return f"{page}\n{_raw(f'<script>{draw.SCRIPT}</script>')}"
 
 
-def _autodoc(name: str) -> str:
-    """Return the directive that shows the docstrings of a public name such as `lychgate.Queue`."""
+def _autodoc(name: str, path: str) -> str:
+    """Show the docstrings of a public name such as `lychgate.Queue`, and link to its file."""
     documented = pkgutil.resolve_name(name)
     if inspect.isfunction(documented):
         lines = [f".. autofunction:: {name}"]
@@ -82,7 +84,7 @@ def _autodoc(name: str) -> str:
     else:
         lines = [f".. autoclass:: {name}", ":members:", ":undoc-members:"]
         lines.append(":inherited-members: tuple, int, str")  # Their own methods are left out.
-    return _directive("eval-rst", "\n   ".join(lines))
+    return _directive("eval-rst", "\n   ".join(lines)) + f"\nSource: [`{path}`](../{path})\n"
 
 
 def _navigation(index: str) -> str:
