@@ -50,9 +50,6 @@ def problem(mutant: Mutant) -> str:
     """Try a mutant on its scenario. Return "" if it is caught, or else say what went wrong."""
     catch = catch_of(mutant)
     report = _run(mutant, catch.kind, catch.scenario)
-    if report.findings and all(finding.effect != catch.effect for finding in report.findings):
-        # One bug can have several effects, and the run has stopped at the first of them.
-        report = _run(mutant, catch.kind, catch.scenario, fail_fast=False)
     for finding in report.findings:
         if _BROKEN_EDIT.search(finding.text):
             return f"its edit is broken: {finding.text}"
@@ -77,8 +74,8 @@ def search(mutant: Mutant) -> Catch | None:
     return next((Catch(finding.kind, finding.name, finding.effect) for finding in findings), None)
 
 
-def _run(mutant: Mutant, kind: str = "", scenario: str = "", fail_fast: bool = True) -> Report:
-    options = Options(fail_fast=fail_fast, jobs=1, shrinks=False)
+def _run(mutant: Mutant, kind: str = "", scenario: str = "") -> Report:
+    options = Options(fail_fast=True, jobs=1, shrinks=False)
     if kind:
         options = replace(options, kinds=(kind,), scenario=scenario)
     with mutant.running() as backend:
