@@ -268,4 +268,6 @@ def test_counters_have_their_documented_names(tmp_path: Path) -> None:
     assert {"queue_failed", "queue_store_errors"} <= counted <= documented
 
 
-KINDS = frozenset({"python", "console", "ini", "tla", "protocol", "wal", "dead", "names", "lock"})
+KINDS = frozenset(
+    {"python", "console", "text", "ini", "tla", "protocol", "wal", "dead", "names", "lock"}
+)

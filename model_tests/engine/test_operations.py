@@ -226,6 +226,7 @@ def test_a_hundred_thousand_dead_tasks(
     size = write_dead(tmp_path, DEAD).stat().st_size
     _, small = work("list", tmp_path)
     with Disk(tmp_path) as store, longest_lock(tmp_path / LOCK_FILE) as longest:
+        store.remove_dead_tasks(["unknown"])  # The first change copies a file without a clean flag.
         before = written_bytes()
         store.add_dead_task("new", None, ValueError("no"), "Job", 1)
         added = written_bytes() - before

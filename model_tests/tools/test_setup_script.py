@@ -292,7 +292,7 @@ def test_the_run_ends_with_one_line_for_each_reason_of_a_skip(place: Path, is_ci
     env = {"PATH": str(place.parent / "bin"), "HOME": str(place.parent)}
     done = subprocess.run(
         ["bash", str(place / "test"), "test_it.py"],
-        env=env | {"LYCHGATE_CI": "1" if is_ci else ""},
+        env=env | {"LYCHGATE_CI": "1" if is_ci else "", "PYTHONPATH": str(ROOT / "model_tests")},
         capture_output=True,
         text=True,
     )
