@@ -93,6 +93,16 @@ class Growth:
     methods: frozenset[str]
     """The methods that have returned."""
 
+    @property
+    def missed_compactions(self) -> list[str]:
+        """The names of the rare calls that discard data, if no call of their shape repeats."""
+        repeated = {rare.step.shape for rare in self.rare_calls if rare.is_repeatable}
+        return [
+            rare.name
+            for rare in self.rare_calls
+            if _discards(rare.step) and rare.step.shape not in repeated
+        ]
+
 
 def is_within(name: str, selection: str) -> bool:
     """Tell whether the option `--scenario` selects a workload or a scenario, or a part of it."""

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import sys
 from itertools import islice
+from pathlib import Path
 
 import pytest
 
@@ -41,6 +42,17 @@ def test_without_a_compaction_the_report_says_how_to_reach_one() -> None:
     report = run(Target(small_stores.Folder), Options(["kill"], "growth-tasks"))
     assert report.exit_code == 2
     assert "met no compaction within" in as_text(report) and "lower its limit" in as_text(report)
+
+
+def test_a_compaction_that_does_not_repeat_is_not_tested(tmp_path: Path) -> None:
+    class CompactsOnce(Segments):
+        def compact(self) -> None:
+            if not (tmp_path / "compacted").exists():
+                (tmp_path / "compacted").touch()
+                super().compact()
+
+    report = run(Target(CompactsOnce), Options(["kill"], "growth-tasks"))
+    assert report.exit_code == 2 and "could not interrupt the compaction" in as_text(report)
 
 
 def test_a_workload_can_be_played_in_parts() -> None:

@@ -1,0 +1,56 @@
+"""The suite skips a pause only if the worker cannot tell it from one that was tried."""
+
+from __future__ import annotations
+
+import json
+import os
+import secrets
+import sys
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from lychgate_conformance import Effect, Options, Target, run
+
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has seccomp")
+
+
+class SeeksThenWrites:
+    """A log that finds its end with `lseek`, and so overwrites what another worker appends next."""
+
+    capabilities = {"uses_path": True, "pending_scope": "all", "multi_process": True}
+
+    def __init__(self, path: str, prefix: str, fsync_frequency: float) -> None:
+        Path(path).mkdir(exist_ok=True)
+        self.log = Path(path, "log")
+        self.fd = os.open(self.log, os.O_WRONLY | os.O_CREAT)
+
+    def change(self, task_id: str, task: object) -> None:
+        os.fsync(self.fd)  # A pause before this call is harmless, unlike one before the write.
+        os.lseek(self.fd, 0, os.SEEK_END)
+        os.write(self.fd, f"{json.dumps({task_id: task}):200}\n".encode())
+
+    def add_task(self, task: Any, publish_at: float | None, task_id: str | None) -> str:
+        task_id = task_id or secrets.token_hex(8)
+        self.change(task_id, [task, publish_at])
+        return task_id
+
+    def remove_task(self, task_id: str) -> None:
+        self.change(task_id, None)
+
+    def pending_tasks(self) -> list[Any]:
+        tasks = {}
+        for line in self.log.read_text().splitlines():
+            tasks.update(json.loads(line))
+        return [(task_id, *task) for task_id, task in tasks.items() if task]
+
+    def close(self) -> None:
+        os.close(self.fd)
+
+
+def test_a_race_after_a_call_that_the_injector_does_not_hold_is_found() -> None:
+    report = run(Target(SeeksThenWrites), Options(["pause"], "only-add-task", shrinks=False))
+    assert (Effect.LOST, "write") in [
+        (finding.effect, finding.cause.system_call) for finding in report.findings
+    ]
