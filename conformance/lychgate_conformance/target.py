@@ -18,7 +18,7 @@ from unittest import mock
 
 from lychgate_conformance.adapter.launch import Program
 from lychgate_conformance.adapter.queue_check import QueueCheck
-from lychgate_conformance.adapter.resolve import place_of, resolve
+from lychgate_conformance.adapter.resolve import BUILT_IN, place_of, resolve
 from lychgate_conformance.adapter.server import ServerCommand, ServerPlace
 from lychgate_conformance.adapter.worker import CALL_LIMIT_S, Worker
 from lychgate_conformance.capabilities import capabilities_of
@@ -102,7 +102,8 @@ class BackendUnderTest:
         self.features = frozenset(worker.hello["features"])
         self.model = model_for(self.capabilities, self.features)
         # Otherwise each worker imports the backend, whose module may have a state of its own.
-        if self.capabilities.fork_safe and isinstance(target.program, str) and not target.server:
+        may_inherit = self.capabilities.fork_safe or target.name in BUILT_IN
+        if may_inherit and isinstance(target.program, str) and not target.server:
             self._program = resolve(target.program)
 
     def worker(self, with_injector: bool = False, boot: int = 0) -> Worker:
