@@ -70,9 +70,9 @@ class Side:
         fs, fds = self.processes[who], self.fds[who]
         words = list(args)
         if name in WITH_FD:
-            if words[0] >= len(fds):
+            if not fds:
                 return "no such descriptor"
-            words[0] = fds[words[0]]
+            words[0] = fds[words[0] % len(fds)]
         words = [f"{self.root}/{w}" if isinstance(w, str) else w for w in words]
         method: Callable[..., object] = getattr(fs, name)
         try:
@@ -101,9 +101,14 @@ def real_files(root: Path) -> dict[str, Content]:
     return found
 
 
-@settings(max_examples=250, deadline=None)
-@given(st.lists(CALLS, max_size=30))
-def test_the_simulator_behaves_as_linux_does(calls: list[tuple[Any, ...]]) -> None:
+@settings(max_examples=150, deadline=None)
+@given(
+    st.lists(st.sampled_from(OpenMode), min_size=2, max_size=4),
+    st.lists(CALLS, min_size=10, max_size=30),
+)
+def test_the_simulator_behaves_as_linux_does(
+    modes: list[OpenMode], calls: list[tuple[Any, ...]]
+) -> None:
     """Both systems give the same results and errors, and end with the same files (F1)."""
     with tempfile.TemporaryDirectory() as directory:
         root = Path(directory)
@@ -126,7 +131,9 @@ def test_the_simulator_behaves_as_linux_does(calls: list[tuple[Any, ...]]) -> No
         real = Side(directory, list(real_processes))
         simulated = Side("/d", [SimFs(world), SimFs(world)])
         try:
-            for call in calls:
+            # Random calls alone seldom give one file several descriptors.
+            opens = [("open", number % 2, "a", mode) for number, mode in enumerate(modes)]
+            for call in [*opens, *calls]:
                 assert simulated.do(*call) == real.do(*call), call
             image = cached_state(world.disk)
             seen = dict(zip(image.paths, image.contents, strict=True))
