@@ -54,7 +54,7 @@ def gap(switch: Switch) -> list[Excerpt]:
     correct = dict(sources.functions(switch.path, source(switch.path)))
     broken = dict(sources.functions(switch.path, switch.source()))
     return [
-        _near_changes(sources.changed(whole, [line for line in broken[name].lines if line.strip()]))
+        _near_changes(sources.changed(whole, broken[name].lines))
         for name, whole in correct.items()
         if whole.lines != broken[name].lines
     ]
