@@ -61,6 +61,7 @@ _NO_ACCESS = (
     "kernel.yama.ptrace_scope to 0 or 1, and start a container with --cap-add SYS_PTRACE."
 )
 
+REMEDY = "Use Linux 5.6 or later, outside any sandbox that forbids seccomp filters."
 CONNECTION = "the connection"
 
 
@@ -91,6 +92,7 @@ def check_machine() -> None:
     """Raise NotTested unless this kind of machine supports fault injection."""
     if sys.platform != "linux" or not _WATCHED:
         raise NotTested("the suite can hold system calls only on Linux, on x86-64, ARM64 or RISC-V")
+    procfs.need_proc()
 
 
 def take(channel: socket.socket) -> int:
@@ -98,8 +100,7 @@ def take(channel: socket.socket) -> int:
     text, fds, _, _ = socket.recv_fds(channel, 1000, 1)
     if not fds:
         raise NotTested(
-            f"this system does not let the suite hold system calls ({text.decode()}). Use Linux "
-            "5.6 or later, outside any sandbox that forbids seccomp filters."
+            f"this system does not let the suite hold system calls ({text.decode()}). {REMEDY}"
         )
     with suppress(OSError):  # Since Linux 6.6, this makes each round trip cheaper.
         fcntl.ioctl(fds[0], _SET_FLAGS, _SYNC_WAKE_UP)

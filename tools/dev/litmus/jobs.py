@@ -49,8 +49,8 @@ class VariantResult:
 
 def missing(system: FileSystem) -> str:
     """Return what this machine lacks to test a file system, or "" if nothing is known to lack."""
-    if not sys.platform.startswith("linux"):
-        return "needs Linux"
+    if not sys.platform.startswith("linux") or not Path("/proc/self").exists():
+        return "needs Linux with /proc"
     if not _may_mount():
         return "needs root (CAP_SYS_ADMIN) to mount a file system"
     for node, what in (("/dev/fuse", "FUSE"), ("/dev/loop-control", "loop devices")):
