@@ -14,16 +14,11 @@ import pytest
 from examples import EXAMPLES
 from lychgate_conformance.adapter import python_adapter as python_source
 from lychgate_conformance.linux import procfs
-from lychgate_conformance.linux.strace import strace_path
 
 STORE = "lychgate_conformance.backends.sqlite_store:Wal"
 LANGUAGES = ("python", "node", "ruby", "c")
 
 _PROGRAMS = {"node": "node", "ruby": "ruby", "c": "cc"}
-
-needs_strace = pytest.mark.skipif(
-    strace_path() is None, reason="strace is not installed: apt install strace"
-)
 
 
 def adapter(language: str, place: Path) -> tuple[str, ...]:

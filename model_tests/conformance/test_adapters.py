@@ -7,8 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from conformance.languages import LANGUAGES, adapter, needs_strace
+from conformance.languages import LANGUAGES, adapter
 from examples import EXAMPLES
+from harness.needs import needs_strace
 from lychgate_conformance import Options, Target, run
 from lychgate_conformance.report.text import as_text
 

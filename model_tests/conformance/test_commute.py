@@ -5,15 +5,13 @@ from __future__ import annotations
 import json
 import os
 import secrets
-import sys
 from pathlib import Path
 from typing import Any
 
-import pytest
-
+from harness.needs import needs_injector
 from lychgate_conformance import Effect, Options, Target, run
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has seccomp")
+pytestmark = needs_injector
 
 
 class SeeksThenWrites:

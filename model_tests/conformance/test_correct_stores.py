@@ -6,19 +6,19 @@ Each store gets every kind of interruption, on the scenarios in which its habit 
 
 from __future__ import annotations
 
-import shutil
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
 import pytest
 
+from harness.needs import needs_strace
 from lychgate_conformance import Effect, Options, Report, Target, run
 from lychgate_conformance.mutants import Mutant
 from mutants.stores.log_queue import LogQueue
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.skipif(not shutil.which("strace"), reason="strace is not installed"),
+    needs_strace,
 ]
 
 

@@ -3,18 +3,16 @@
 from __future__ import annotations
 
 import json
-import shutil
 import sys
 import tempfile
 from pathlib import Path
 
 import pytest
 
+from harness.needs import needs_strace
 from lychgate_tools.cli import main
 
-pytestmark = pytest.mark.skipif(
-    shutil.which("strace") is None, reason="strace is not installed: apt install strace"
-)
+pytestmark = needs_strace
 
 PUT = """
 import json, os, sys

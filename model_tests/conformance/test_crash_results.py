@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import shutil
 from dataclasses import replace
 from pathlib import Path
 
@@ -11,14 +10,11 @@ import pytest
 
 from dev.cli import main as dev
 from dev.crash import results
+from harness.needs import needs_strace
 
 pytestmark = pytest.mark.slow
 
 PAGE = Path(__file__).parents[2] / "docs" / "crash-results.md"
-
-needs_strace = pytest.mark.skipif(
-    shutil.which("strace") is None, reason="strace is not installed: apt install strace"
-)
 
 
 def test_the_page_and_the_script_have_the_same_programs() -> None:

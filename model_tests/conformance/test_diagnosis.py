@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from conformance import journals
-from conformance.languages import needs_strace
 from conformance.small_stores import Folder, fsync
+from harness.needs import needs_strace
 from lychgate_conformance import Effect, Options, Target, run
 from lychgate_conformance.finding import Trigger
 from lychgate_conformance.report.known import read_known

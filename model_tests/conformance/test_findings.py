@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from conformance import small_stores as stores
-from conformance.languages import needs_strace
+from harness.needs import needs_injector, needs_strace
 from lychgate_conformance import Effect, Kind, Options, Report, Target, Verdict, run
 from lychgate_conformance.finding import Signature
 from lychgate_conformance.report.text import as_text
@@ -26,6 +26,7 @@ def verdict(report: Report, kind: Kind) -> Verdict:
     return next(it.verdict for it in report.guarantees if it.kind is kind)
 
 
+@needs_injector
 @needs_strace
 def test_a_correct_store_passes_and_the_report_names_what_was_left_out() -> None:
     report = run(Target(stores.Folder), Options(scenario="add-task-again"))
@@ -35,6 +36,7 @@ def test_a_correct_store_passes_and_the_report_names_what_was_left_out() -> None
     assert "add_dead_task" in report.unsupported and not report.is_whole
 
 
+@needs_injector
 @needs_strace
 def test_a_missing_fsync_is_named_and_its_fix_is_proven() -> None:
     report = run(Target(stores.ForgetsTheDirectory), Options(["power-cut"], "add-task"))
@@ -46,6 +48,8 @@ def test_a_missing_fsync_is_named_and_its_fix_is_proven() -> None:
     assert finding.file_systems == ("ext4", "xfs", "btrfs")
 
 
+@needs_injector
+@pytest.mark.slow
 @needs_strace
 def test_one_bug_under_three_interruptions_is_one_finding_without_a_fix() -> None:
     report = run(Target(stores.DeletesFirst), Options(scenario=REPLACE))
@@ -55,6 +59,8 @@ def test_one_bug_under_three_interruptions_is_one_finding_without_a_fix() -> Non
     assert "fsync of" not in as_text(report)
 
 
+@needs_injector
+@pytest.mark.slow
 @needs_strace
 def test_sqlite_with_its_default_setting_loses_a_commit() -> None:
     store = "lychgate_conformance.backends.sqlite_store:RollbackFull"
@@ -62,12 +68,14 @@ def test_sqlite_with_its_default_setting_loses_a_commit() -> None:
     assert finding.effect is Effect.LOST and "unlink(store/p-db-journal)" in finding.cause.text
 
 
+@needs_injector
 @needs_strace
 def test_a_store_whose_writes_cannot_be_recorded_is_not_tested() -> None:
     store = "lychgate_conformance.mutants.stores.durable:Mapped"
     assert run(Target(store), Options(["power-cut"], "add-task")).exit_code == 2
 
 
+@needs_injector
 def test_a_finding_is_shrunk_and_its_command_repeats_it(capsys: pytest.CaptureFixture[str]) -> None:
     [finding] = run(Target(stores.DeletesFirst), Options(["kill"], REPLACE)).findings
     assert finding.scenario is not None
@@ -76,6 +84,7 @@ def test_a_finding_is_shrunk_and_its_command_repeats_it(capsys: pytest.CaptureFi
     assert "FAILED  kill add_task lost" in capsys.readouterr().out
 
 
+@needs_injector
 def test_a_known_failure_hides_no_other() -> None:
     known = {Signature(Kind.ERROR, "add_task", Effect.LOST, "interrupted call"): "issue 12"}
     options = Options(["error"], "task:a task:b | task:a done:b |", known=known)
@@ -84,15 +93,21 @@ def test_a_known_failure_hides_no_other() -> None:
     assert report.exit_code == 1
     [new] = report.new_findings
     assert str(new.signature) == "error remove_task came-back (interrupted call)"
-    assert run(Target(stores.Folder), Options(["error"], known=known, jobs=2)).not_seen == [*known]
 
 
+def test_a_known_failure_that_has_gone_is_named() -> None:
+    known = {Signature(Kind.FILES, "modes", Effect.WRONG_RESULT): "issue 12"}
+    assert run(Target("disk"), Options(["files"], known=known)).not_seen == [*known]
+
+
+@needs_injector
 def test_a_failure_that_needs_no_kill_is_not_charged_to_the_kill() -> None:
     report = run(Target(stores.KeepsRemoved), Options(["kill"], "remove-task"))
     assert signatures(report) == ["calls remove_task came-back"]
     assert verdict(report, Kind.KILL) is Verdict.NOT_TESTED
 
 
+@needs_injector
 def test_a_known_failure_does_not_make_the_guarantee_that_it_blocks_pass() -> None:
     known = {Signature(Kind.CALLS, "remove_task", Effect.CAME_BACK): ""}
     options = Options(["kill"], "remove-task", known=known)
@@ -122,6 +137,7 @@ def test_sqlite_is_not_blamed_for_writing_after_the_failed_fsync_of_its_director
     assert report.exit_code == 0, as_text(report)
 
 
+@needs_injector
 def test_a_fault_that_never_happens_does_not_pass() -> None:
     assert run(Target(stores.Folder), Options(scenario="| task:b @500:fail |")).exit_code == 2
 
@@ -137,6 +153,7 @@ def test_a_declared_guarantee_without_a_run_is_not_tested(kind: str) -> None:
     assert report.exit_code == 2 and "uses_path" in as_text(report)
 
 
+injecting = partial(pytest.param, marks=needs_injector)
 racing = partial(pytest.param, marks=pytest.mark.timed)
 """These bugs show only if two callers really overlap, which a busy machine may prevent."""
 
@@ -146,8 +163,8 @@ racing = partial(pytest.param, marks=pytest.mark.timed)
     [
         (stores.LacksAnArgument, "calls", "remove-task", "calls remove_task raises"),
         (stores.Dies, "calls", "remove-task", "calls remove_task dies"),
-        (stores.LiesAboutErrors, "error", "add-task", "error add_task misreported"),
-        (stores.OneTemporaryFile, "pause", "add-task", "pause add_task raises"),
+        injecting(stores.LiesAboutErrors, "error", "add-task", "error add_task misreported"),
+        injecting(stores.OneTemporaryFile, "pause", "add-task", "pause add_task raises"),
         (stores.Untidy, "space", "space", "space size wrong-result"),
         (stores.Untidy, "files", "file-names", "files names wrong-result"),
         (stores.Untidy, "files", "file-modes", "files modes wrong-result"),

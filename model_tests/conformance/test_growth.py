@@ -5,13 +5,13 @@ The mutants of `segments.txt`, and `rotation-deletes-first`, show that it finds 
 
 from __future__ import annotations
 
-import sys
 from itertools import islice
 from pathlib import Path
 
 import pytest
 
 from conformance import small_stores
+from harness.needs import needs_injector
 from lychgate_conformance import Options, Target, run
 from lychgate_conformance.injector import Action
 from lychgate_conformance.report.data import as_json
@@ -21,7 +21,7 @@ from lychgate_conformance.scenario import scenario
 from lychgate_conformance.suite import opened
 from mutants.stores.segments import SEGMENT_BYTES, SEGMENTS_MAX, Segments
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has seccomp")
+pytestmark = needs_injector
 
 
 def test_each_new_step_of_a_store_gets_a_scenario_at_its_size() -> None:
@@ -38,12 +38,14 @@ def test_each_new_step_of_a_store_gets_a_scenario_at_its_size() -> None:
     assert printed == [rare.scenario for rare in rare_calls]
 
 
+@pytest.mark.slow
 def test_without_a_compaction_the_report_says_how_to_reach_one() -> None:
     report = run(Target(small_stores.Folder), Options(["kill"], "growth-tasks"))
     assert report.exit_code == 2
     assert "met no compaction within" in as_text(report) and "lower its limit" in as_text(report)
 
 
+@pytest.mark.slow
 def test_a_compaction_that_does_not_repeat_is_not_tested(tmp_path: Path) -> None:
     class CompactsOnce(Segments):
         def compact(self) -> None:

@@ -208,6 +208,7 @@ def test_the_judge_of_a_strict_queue_accepts_exactly_what_the_specification_allo
     assert counts[True] and counts[False]
 
 
+@pytest.mark.slow
 @BOTH
 def test_a_call_without_a_reply_has_its_whole_effect_or_none(bounds: Bounds) -> None:
     """The specification shows such a call as its change followed by Fail, or as Fail alone."""
@@ -222,6 +223,7 @@ def test_a_call_without_a_reply_has_its_whole_effect_or_none(bounds: Bounds) -> 
             assert after(STRICT, possible, {"do": "items"}, {"ok": listed}), (states, offer)
 
 
+@pytest.mark.slow
 def test_weaker_capabilities_forbid_nothing_that_the_specification_allows() -> None:
     for _, states, offer in walk(Specification(ONE_ITEM), LENIENT):
         assert offer.target is None or judged(LENIENT, states, offer), (states, offer)

@@ -50,6 +50,7 @@ def test_a_broken_edit_does_not_count() -> None:
     assert "its edit is broken" in trial.problem(replace(FIRST_WINS, edits=(edit,)))
 
 
+@pytest.mark.slow
 def test_a_backend_that_fails_without_the_bug_does_not_count() -> None:
     note = {"suite": "power-cut first-use lost"}
     original = Mutant("original", "", "mutants.stores.original_disk:OriginalDisk", notes=note)
@@ -58,6 +59,7 @@ def test_a_backend_that_fails_without_the_bug_does_not_count() -> None:
     assert trial.problem(original).startswith("without the bug, it reports lost")
 
 
+@pytest.mark.slow
 def test_the_command_tries_a_mutant(capsys: pytest.CaptureFixture[str]) -> None:
     assert dev(["mutants", "first-wins", "--json"]) == ExitCode.OK
     assert json.loads(capsys.readouterr().out)["counts"] == {"caught": 1}

@@ -1,4 +1,7 @@
-"""Our own backends pass the whole suite, and so do the plain stores of the examples."""
+"""Our own backends and the plain stores of the examples pass samples of the suite.
+
+`.ci/run suite` and `./run --all` run the whole suite on the disk backend and the delivery queue.
+"""
 
 from __future__ import annotations
 
@@ -7,21 +10,10 @@ from typing import cast
 
 import pytest
 
-from conformance.languages import needs_strace
-from lychgate_conformance import Kind, Options, Target, run
+from harness.needs import needs_strace
+from lychgate_conformance import Options, Target, run
 from lychgate_conformance.adapter.plain_store import ServedQueue, mapped
 from lychgate_conformance.report.text import as_text
-
-OF_A_QUEUE = [it for it in Kind if it not in (Kind.THREADS, Kind.FORK)]
-
-
-@pytest.mark.slow
-@needs_strace
-@pytest.mark.parametrize("kind", OF_A_QUEUE)
-def test_the_delivery_queue_passes(kind: Kind) -> None:
-    """See requirements L1 to L12. `./run` runs the whole suite on the disk backend."""
-    report = run(Target("delivery"), Options([kind]))
-    assert report.exit_code == 0, as_text(report)
 
 
 @pytest.mark.parametrize("backend", ["disk", "delivery"])

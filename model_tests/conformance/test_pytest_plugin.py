@@ -62,10 +62,10 @@ def test_each_guarantee_is_a_test_beside_the_others(project: Path) -> None:
 
 
 def test_a_failure_shows_its_finding_unless_it_is_known(project: Path) -> None:
-    words = ["--lychgate-backend=conformance.small_stores:DeletesFirst", "-k", "kill or pause"]
+    words = ["--lychgate-backend=conformance.small_stores:Untidy", "-k", "space or pause"]
     done = run_pytest(project, *words)
-    assert "1 failed, 1 skipped" in done.stdout and "FAILED  kill add_task lost" in done.stdout
-    (project / "known").write_text("kill add_task lost (interrupted call)\n")
+    assert "1 failed, 1 skipped" in done.stdout and "FAILED  space size wrong-result" in done.stdout
+    (project / "known").write_text("space size wrong-result\n")
     done = run_pytest(project, *words, "--lychgate-known=known")
     assert done.returncode == 0 and "1 xfailed" in done.stdout
 

@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pytest
 
+from harness.needs import needs_strace
 from lychgate_conformance.linux import strace
 from lychgate_conformance.linux.strace import RecordingError, parse
 from lychgate_conformance.powercut.micro_ops import EntryAdd, Scope, Sync, UnitWrite
@@ -31,9 +32,7 @@ from lychgate_conformance.recorder.recording import (
     snapshot,
 )
 
-pytestmark = pytest.mark.skipif(
-    strace.strace_path() is None, reason="strace is not installed: apt install strace"
-)
+pytestmark = needs_strace
 
 
 def recorded(
@@ -204,7 +203,12 @@ put("a", b"old")
         "os.symlink('world', '../way'); put('../way/b'); os.rename('../way/b', '../way/a')",
         "os.symlink('..', 'up'); put('up/elsewhere')",
         "os.umask(0o027); put('b'); os.mkdir('d'); os.chmod('a', 0o755)",
-        "f = os.open('a', os.O_WRONLY); os.pwritev(f, [b'1'], 0, os.RWF_DSYNC)",
+        pytest.param(
+            "f = os.open('a', os.O_WRONLY); os.pwritev(f, [b'1'], 0, os.RWF_DSYNC)",
+            marks=pytest.mark.skipif(
+                not hasattr(os, "RWF_DSYNC"), reason="this Python lacks pwritev2"
+            ),
+        ),
         "assert libc.syscall(425, 8, ctypes.create_string_buffer(120)) < 0  # io_uring_setup",
     ],
 )

@@ -16,7 +16,7 @@ import pytest
 from conformance.languages import survivors
 from conformance.test_pytest_plugin import run_pytest
 from examples.third_party import servers
-from lychgate_conformance.linux.strace import strace_path
+from harness.needs import needs_strace
 from lychgate_tools.cli import main
 
 LISTENS = """
@@ -31,6 +31,7 @@ def listening(then: str) -> str:
     return shlex.join([sys.executable, "-c", LISTENS.format(then), "{dir}", "{port}"])
 
 
+@pytest.mark.slow
 @pytest.mark.timed
 @pytest.mark.parametrize(
     ("command", "said"),
@@ -61,6 +62,7 @@ def test_a_server_that_misbehaves_gets_a_message_and_nothing_stays(
     assert survivors(tmp_path) == []
 
 
+@pytest.mark.slow
 @pytest.mark.timed
 def test_the_server_ends_when_the_suite_is_interrupted(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -84,11 +86,12 @@ def test_a_command_without_placeholders_is_rejected(capsys: pytest.CaptureFixtur
 
 
 needs_beanstalkd = pytest.mark.skipif(
-    not (strace_path() and shutil.which("beanstalkd")),
-    reason="needs strace and beanstalkd: install those packages",
+    not shutil.which("beanstalkd"), reason="beanstalkd is not installed: apt install beanstalkd"
 )
 
 
+@pytest.mark.slow
+@needs_strace
 @needs_beanstalkd
 @pytest.mark.parametrize(
     ("option", "said"),
@@ -106,12 +109,14 @@ def test_a_server_whose_data_is_elsewhere_gets_a_message_and_no_diagnosis(
     assert "does not keep its data in {dir}" in shown and said in shown and "FAIL" not in shown
 
 
+@pytest.mark.slow
 def test_pytest_starts_the_server(tmp_path: Path) -> None:
     words = ["--lychgate-backend=disk", "-k", "calls", "--lychgate-server=false {dir} {port}"]
     assert "the server did not start" in run_pytest(tmp_path, *words).stdout
 
 
 @pytest.mark.slow
+@needs_strace
 @needs_beanstalkd
 @pytest.mark.parametrize(("option", "effects"), [("-f0", set()), ("-F", {"lost"})])
 def test_a_power_cut_tells_a_server_that_syncs_from_one_that_does_not(
@@ -124,6 +129,7 @@ def test_a_power_cut_tells_a_server_that_syncs_from_one_that_does_not(
     assert {it["effect"] for it in json.loads(capsys.readouterr().out)["findings"]} == effects
 
 
+@pytest.mark.slow
 @pytest.mark.timed
 @pytest.mark.parametrize(
     ("setup", "said"),

@@ -21,6 +21,7 @@ from pathlib import Path
 
 import pytest
 
+from harness.needs import needs_injector
 from lychgate import Disk, Queue, Registry
 from lychgate.backend import Backend
 from tools.programs import PROGRAM_OF, PROGRAMS, executable, parse
@@ -29,7 +30,7 @@ ROOT = Path(__file__).parents[2]
 PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted((ROOT / "docs").glob("*.md"))]
 CHAPTERS = sorted((ROOT / "docs" / "how-it-works").glob("*.md"))  # Their blocks are excerpts.
 # A newcomer reads these pages first. Only `./test --all` runs the blocks of the others.
-FIRST = ("README", "quickstart", "first-counterexample")
+FIRST = {ROOT / "README.md": [needs_injector], ROOT / "docs" / "quickstart.md": []}
 FENCE = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 NOT_RUN = re.compile(r"<!-- not run by the tests: [^>]{5,} -->\s*\Z")
 NOT_RUN_LINE = re.compile(r"# not run by the tests: .{5,}")
@@ -78,7 +79,7 @@ def commands(block: Block) -> list[tuple[str, list[str]]]:
 
 @pytest.mark.parametrize(
     "page",
-    [page if page.stem in FIRST else pytest.param(page, marks=pytest.mark.slow) for page in PAGES],
+    [pytest.param(page, marks=FIRST.get(page, [pytest.mark.slow])) for page in PAGES],
     ids=lambda page: page.name,
 )
 def test_every_block_runs(page: Path, tmp_path: Path) -> None:

@@ -11,7 +11,9 @@ from __future__ import annotations
 import errno
 import fcntl
 import os
+import stat
 import threading
+from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -25,6 +27,9 @@ from lychgate.core.fs import OpenMode, Status
 from lychgate.disk.os_fs import OsFs
 
 R = TypeVar("R")
+
+_DESCRIPTORS_MAX = 512
+"""We try this many numbers, because not every system can list the open descriptors."""
 
 ERRNOS = (
     errno.EIO,
@@ -245,27 +250,26 @@ def is_free(path: Path) -> bool:
     return True
 
 
-def open_descriptors() -> dict[int, str]:
-    """Return the descriptors that this process has open in pytest's temporary directories."""
-    found: dict[int, str] = {}
-    for name in os.listdir("/proc/self/fd"):
+def open_files() -> Counter[tuple[int, int]]:
+    """Count this process's descriptors of files and directories, by their device and inode."""
+    found = Counter[tuple[int, int]]()
+    for fd in range(_DESCRIPTORS_MAX):
         try:
-            target = os.readlink(f"/proc/self/fd/{name}")
+            status = os.fstat(fd)
         except OSError:
-            continue  # This was the descriptor of the listing itself.
-        if "pytest" in target:
-            found[int(name)] = target
+            continue
+        if stat.S_ISREG(status.st_mode) or stat.S_ISDIR(status.st_mode):
+            found[status.st_dev, status.st_ino] += 1
     return found
 
 
 @contextmanager
 def no_leak() -> Iterator[None]:
-    """Check that the body closes every descriptor that it opens on a test's file."""
-    before = open_descriptors()
+    """Check that the body closes every descriptor that it opens on a file or a directory."""
+    before = open_files()
     yield
     # Fewer descriptors are fine, because another test's garbage may have been collected.
-    after = open_descriptors()
-    assert {fd: path for fd, path in after.items() if before.get(fd) != path} == {}
+    assert not open_files() - before, "a descriptor has stayed open"
 
 
 class HeldFs(OsFs):

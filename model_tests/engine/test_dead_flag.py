@@ -16,7 +16,7 @@ def test_a_partly_written_flag_is_not_clean(store: Store) -> None:
     """A clean flag that was only partly written counts as dirty (D32)."""
     store.add_dead("a")
     overwrite = store.fs.overwrite
-    for size in (0, 1, 6, 41):
+    for size in (0, 1, len("clean "), len(f"clean {store.fs.boot()}") - 1):
 
         def short(fd: int, offset: int, data: bytes, size: int = size) -> int:
             if data.startswith(b"clean"):

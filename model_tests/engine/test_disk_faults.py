@@ -22,6 +22,7 @@ import pytest
 from engine.faults import ERRNOS, Fault, Store, no_leak
 from lychgate import LychgateError, StorageError
 from lychgate.core import wal
+from lychgate_conformance.linux.scratch import memory_directory
 
 Call = Callable[[Store], object]
 
@@ -133,6 +134,14 @@ def prepared(path: Path, torn: bool) -> Iterator[Store]:
         store = populate(path, torn)
         yield store
         store.kill()
+    shutil.rmtree(path)
+
+
+@pytest.fixture
+def tmp_path() -> Iterator[Path]:
+    """Yield a directory in memory, because thousands of stores would otherwise wait for fsync."""
+    path = memory_directory("lychgate-test-")
+    yield path
     shutil.rmtree(path)
 
 

@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from engine.faults import Store, is_free, stop_after
+from engine.faults import Store, is_free, open_files, stop_after
 from lychgate import Disk, StorageError
 from lychgate.core.dead_letters import DeadLetters
 from lychgate.core.lines import seal
@@ -60,7 +60,10 @@ def interrupt(
         # which no signal can, and later tests would then hang. So the port is interrupted only
         # where a signal could interrupt it.
         is_port_line = event == "line" and path.endswith("os_fs.py")
-        if event in events and "/reference/lychgate/" in path and not is_port_line:
+        # Python 3.15 reports the return of a lock's `__enter__`, but runs no handler there. Python
+        # 3.14 does run one, which no program can guard against, and docs/guide.md says so.
+        is_entering = event == "c_return" and getattr(argument, "__name__") == "__enter__"
+        if event in events and "/reference/lychgate/" in path and not (is_port_line or is_entering):
             if next(seen) == place:
                 has_raised = True
                 raise Alarm
@@ -242,7 +245,7 @@ def test_an_interrupted_delivery_queue_is_poisoned_or_right(
     seconds = count()
     options: dict[str, Any] = {"max_payload_bytes": 8, "segment_bytes": 400, "max_segments": 1}
     options["clock"] = lambda: next(seconds)
-    descriptors = len(os.listdir("/dev/fd"))
+    descriptors = open_files().total()
     for place in count():
         queue = DeliveryQueue(tmp_path / str(place), **options)
         queue.enqueue(b"old")
@@ -262,7 +265,7 @@ def test_an_interrupted_delivery_queue_is_poisoned_or_right(
             queue.recover()
             assert queue.items() == items, f"memory and disk differ after line {place}"
         queue.close()
-        assert len(os.listdir("/dev/fd")) <= descriptors, f"line {place} leaks a descriptor"
+        assert open_files().total() <= descriptors, f"line {place} leaks a descriptor"
         with DeliveryQueue(tmp_path / str(place), **options) as again:
             assert again.read(1).payload == b"old"
         if not has_raised:

@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from engine.faults import FaultyFs, Store, is_free, no_leak, stop_after
+from harness.needs import needs_proc
 from lychgate import Disk
 from lychgate.core.fs import OpenMode
 from lychgate.disk.os_fs import OsFs
@@ -332,6 +333,7 @@ def test_processes_that_start_together_share_the_files(tmp_path: Path) -> None:
     assert len(left) == 20 and set(seen) <= set(left)
 
 
+@needs_proc
 def test_an_unrelated_child_inherits_no_lock(tmp_path: Path) -> None:
     """A fork in C code runs none of Python's hooks, so `exec` must close the descriptors (D23)."""
     with Disk(tmp_path) as store:

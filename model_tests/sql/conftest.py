@@ -1,8 +1,8 @@
 """These fixtures give each test of the SQL backend a database with its tables.
 
-A test that uses `url` runs on SQLite, PostgreSQL and MariaDB. One server of each kind serves the
-whole pytest session, and each test gets its own schema there. If a server cannot be started, the
-test is skipped with the reason.
+A test that uses `url` runs on SQLite, and `./test --all` repeats it on PostgreSQL and MariaDB. One
+server of each kind serves the whole pytest session, and each test gets its own schema there. If a
+server cannot be started, the test is skipped with the reason.
 """
 
 from __future__ import annotations
@@ -18,6 +18,14 @@ from lychgate.sql.schema import apply
 from lychgate_tools.sql_server import SERVERS, SqlServer
 
 MakeSql = Callable[..., Sql]
+
+SLOW_SERVERS = [pytest.param(name, marks=pytest.mark.slow) for name in SERVERS]
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """Leave the tests that ask for a certain server to `./test --all`."""
+    if isinstance(item, pytest.Function) and SERVERS.keys() & item.fixturenames:
+        item.add_marker(pytest.mark.slow)
 
 
 def _running(engine: str) -> SqlServer:
@@ -41,21 +49,21 @@ def mariadb() -> Iterator[SqlServer]:
         yield running
 
 
-@pytest.fixture(params=SERVERS)
+@pytest.fixture(params=SLOW_SERVERS)
 def server(request: pytest.FixtureRequest) -> SqlServer:
     """Return each of the session's servers in turn."""
     running: SqlServer = request.getfixturevalue(request.param)
     return running
 
 
-@pytest.fixture(params=SERVERS)
+@pytest.fixture(params=SLOW_SERVERS)
 def own_server(request: pytest.FixtureRequest) -> Iterator[SqlServer]:
     """Yield a separate server, which the test may stop."""
     with _running(request.param) as running:
         yield running
 
 
-@pytest.fixture(params=["sqlite", *SERVERS])
+@pytest.fixture(params=["sqlite", *SLOW_SERVERS])
 def bare_url(request: pytest.FixtureRequest, tmp_path: Path) -> str:
     """Return the URL of an empty database of each kind."""
     if request.param == "sqlite":

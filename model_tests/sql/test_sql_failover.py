@@ -26,6 +26,7 @@ def _until(condition: Callable[[], bool], seconds: float = 60.0) -> None:
         time.sleep(0.02)
 
 
+@pytest.mark.slow
 @pytest.mark.timed
 def test_a_failover() -> None:
     """When the primary dies, the queue continues on the standby, and runs every acknowledged task.

@@ -6,7 +6,7 @@ from contextlib import closing
 
 import pytest
 
-from derived.sql import test_sql_store as twin
+from derived.sql import test_sql_store as sql_machine
 from harness.walk import run_examples, walk_every_edge
 from lychgate.sql.store import SqlStore
 from lychgate.store import NewTask, Receipt
@@ -15,13 +15,13 @@ from sql.database import do
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("model", [*twin.SMALL_MODELS, "SqlWithin"])
+@pytest.mark.parametrize("model", [*sql_machine.SMALL_MODELS, "SqlFreeze", "SqlWithin"])
 def test_a_server_follows_the_model(
     server: SqlServer, model: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Hypothesis samples the larger graphs, because a server takes some milliseconds for a step."""
     url = server.new_schema()
-    database = twin.Database(url)
+    database = sql_machine.Database(url)
     put_within = SqlStore.put_within
 
     def put_after_purge(store: SqlStore, transaction: object, task: NewTask) -> Receipt:
@@ -33,8 +33,8 @@ def test_a_server_follows_the_model(
     if server.engine == "mariadb":
         monkeypatch.setattr(SqlStore, "put_within", put_after_purge)
     with closing(database):
-        monkeypatch.setattr(twin.SqlStore, "open_database", lambda: database)
+        monkeypatch.setattr(sql_machine.SqlStore, "open_database", lambda: database)
         if model in ("SqlKeys", "SqlWithin"):
-            walk_every_edge(twin.SqlStore, model)
+            walk_every_edge(sql_machine.SqlStore, model)
         else:
-            assert run_examples(twin.SqlStore, model, 30).taken.total() > 20
+            assert run_examples(sql_machine.SqlStore, model, 30).taken.total() > 20

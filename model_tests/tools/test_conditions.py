@@ -82,6 +82,7 @@ def test_each_form_of_property_is_vacuous_in_a_model_that_is_too_small(
     assert flagged == sorted(INVARIANTS + PROPERTIES)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("largest", "checked", "problem"),
     [
@@ -99,6 +100,7 @@ def test_a_model_may_say_that_it_is_too_small_for_a_property(
     assert (problem or "could not fail in this run: Implies.") in capsys.readouterr().out
 
 
+@pytest.mark.slow
 def test_a_larger_model_reaches_every_condition(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -109,6 +111,7 @@ def test_a_larger_model_reaches_every_condition(
     assert sorted(model["conditions_not_judged"]) == ["Apart", "Later", "Plain", "Settles"]
 
 
+@pytest.mark.slow
 def test_a_clause_that_no_model_reaches_is_named_by_its_line(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -119,6 +122,7 @@ def test_a_clause_that_no_model_reaches_is_named_by_its_line(
     assert "cannot fail" not in out
 
 
+@pytest.mark.slow
 def test_a_condition_that_cannot_be_watched_is_reported_as_not_judged(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -126,6 +130,7 @@ def test_a_condition_that_cannot_be_watched_is_reported_as_not_judged(
     assert re.search(r"(?m)^No condition could be read .*: Hidden\.$", capsys.readouterr().out)
 
 
+@pytest.mark.slow
 def test_a_violation_is_still_found_and_nothing_is_called_vacuous(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

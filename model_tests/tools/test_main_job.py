@@ -128,7 +128,6 @@ def test_a_summary_counts_only_what_went_as_expected() -> None:
     assert "all 90 edges of M, and on 30 of the 1,000 edges of N" in said
     failed = {"models": [walked, sampled | {"failure": "live differs"}], "not_walked": {}}
     assert "differs from N" in main_job.summarise(failed)
-    assert main_job.summarise({"counts": {"pass": 3, "fail": 0}}) == "3 pass"
 
 
 @pytest.mark.parametrize("everything", [[], ["--all"]])

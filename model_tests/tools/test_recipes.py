@@ -59,6 +59,7 @@ def test_a_web_server_and_a_worker(shop: Shop, module: str, needs: str) -> None:
     assert shop.said().count("to ada\n") == 1, "once, since nobody was killed"
 
 
+@pytest.mark.slow
 @pytest.mark.timed
 def test_a_periodic_job_does_not_multiply(shop: Shop) -> None:
     """Three processes schedule the same job, and it runs once in each period (U13).

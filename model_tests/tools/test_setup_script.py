@@ -238,7 +238,10 @@ def _test(place: Path, words: list[str], **variables: str) -> tuple[int, list[st
 def test_a_pattern_selects_tests(place: Path, words: list[str], marks: str, passed_on: str) -> None:
     assert _test(place, words) == (
         0,
-        [f"-n 3 -m {marks} and not timed {passed_on}", f"-m {marks} and timed {passed_on}"],
+        [
+            f"-n 3 --dist worksteal -m {marks} and not timed {passed_on}",
+            f"-m {marks} and timed {passed_on}",
+        ],
     )
 
 

@@ -231,6 +231,7 @@ def test_another_jar_is_asked_for_its_version(
     assert toolchain._name(mine, tools.java) == f"{tools.name.partition(' (')[0]} ({mine})"
 
 
+@pytest.mark.slow
 def test_an_environment_without_pip_uses_that_of_ensurepip(tmp_path: Path) -> None:
     venv.create(tmp_path / "tool", symlinks=True)
     script = (

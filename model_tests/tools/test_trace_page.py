@@ -69,6 +69,7 @@ def press(browser: Browser, key: str) -> None:
         browser.call("Input.dispatchKeyEvent", type=kind, key=key)
 
 
+@pytest.mark.slow
 def test_a_page_opens_at_the_gap_and_hides_what_does_not_matter(
     browser: Browser, tmp_path: Path
 ) -> None:
@@ -88,6 +89,7 @@ def test_a_page_opens_at_the_gap_and_hides_what_does_not_matter(
     assert browser.errors == []
 
 
+@pytest.mark.slow
 def test_keys_and_buttons_skip_hidden_steps_until_all_are_shown(
     browser: Browser, tmp_path: Path
 ) -> None:
@@ -105,6 +107,7 @@ def test_keys_and_buttons_skip_hidden_steps_until_all_are_shown(
     assert browser.errors == []
 
 
+@pytest.mark.slow
 def test_a_nested_stepper_moves_on_its_own(browser: Browser, tmp_path: Path) -> None:
     body = f"{draw.stepper(TRACE, {3: draw.stepper(TRACE)})}<script>{draw.SCRIPT}</script>"
     show(browser, frame.page("Nested", body, draw.STYLE), tmp_path)
@@ -114,11 +117,13 @@ def test_a_nested_stepper_moves_on_its_own(browser: Browser, tmp_path: Path) -> 
     assert browser.errors == []
 
 
+@pytest.mark.slow
 def test_without_the_script_every_step_is_there(browser: Browser, tmp_path: Path) -> None:
     show(browser, frame.page("No script", draw.stepper(TRACE), draw.STYLE), tmp_path)
     assert len(visible(browser, ".place")) == 5 and visible(browser, "button") == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("width", [320, 390, 1280])
 def test_files_and_code_are_side_by_side_only_where_they_fit(
     width: int, browser: Browser, tmp_path: Path
@@ -129,6 +134,7 @@ def test_files_and_code_are_side_by_side_only_where_they_fit(
     assert (len(set(browser.js(tops))) == 1) is (width == 1280)
 
 
+@pytest.mark.slow
 def test_a_lesson_shows_its_answer_only_after_the_guess(browser: Browser, tmp_path: Path) -> None:
     show(browser, render.page(LESSONS["no-fsync-dir"]), tmp_path, 390)
     assert "directory" not in browser.js("document.body.innerText")

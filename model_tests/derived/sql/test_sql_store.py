@@ -394,7 +394,7 @@ def _fields(dead: DeadTask) -> tuple[object, ...]:
     return dead.context, dead.error_class, dead.error_message, dead.task_class, dead.attempts
 
 
-SMALL_MODELS = ["SqlAnswers", "SqlFreeze", "SqlOutage", "SqlLeave", "SqlKeys", "SqlDead"]
+SMALL_MODELS = ["SqlAnswers", "SqlOutage", "SqlLeave", "SqlKeys", "SqlDead"]
 
 
 @pytest.mark.parametrize("model", SMALL_MODELS)
@@ -403,7 +403,7 @@ def test_every_edge(model: str) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("model", ["Sql", "SqlTakenOver"])
+@pytest.mark.parametrize("model", ["Sql", "SqlFreeze", "SqlTakenOver"])
 def test_every_edge_of_larger_models(model: str) -> None:
     walk_every_edge(SqlStore, model)
 
