@@ -10,6 +10,8 @@ from __future__ import annotations
 
 import errno
 from collections import Counter
+from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 import pytest
@@ -81,7 +83,11 @@ class DeliveryLeases(SpecMachine):
     def enqueue(self) -> None:
         number = self.before["next"]
         self.payloads[number] = self.random.randbytes(self.random.randint(0, self.payload_max))
-        assert self.queue.enqueue(self.payloads[number]) == Enqueued(Result.OK, number)
+        data = self.payloads[number]
+        # The `len` of a view with items of two bytes is not its size.
+        view = memoryview(data) if len(data) % 2 else memoryview(data).cast("H")
+        forms: list[bytes | bytearray | memoryview] = [data, bytearray(data), view]
+        assert self.queue.enqueue(forms[self.random.randrange(3)]) == Enqueued(Result.OK, number)
 
     @action
     def claim(self, consumer: str, item: int) -> None:
@@ -116,14 +122,21 @@ class DeliveryLeases(SpecMachine):
 
     @action
     def fail(self) -> None:
-        """Let a change fail before it writes, by an error or because its lock file is gone."""
+        """Let any change fail before it writes, by an error or because its lock file is gone."""
+        changes: list[Callable[[], object]] = [partial(self.queue.enqueue, b"")]
+        if self.model.allowed(self.before.number, "claim"):
+            changes.append(self.queue.claim)
+        for edge in self.model.allowed(self.before.number, "ack")[:1]:
+            ends = self.queue.ack, self.queue.retry, partial(self.queue.quarantine, reason="lost")
+            changes += [partial(end, edge.arguments["item"]) for end in ends]
         if self.random.randrange(4) == 3:
             self.host.machine.unlink(f"{STORE}/{LOCK}")
             self.has_lock_file = False
         else:
             self.fs.inject(SimulatedFault(self.fs.calls + self.random.randint(1, 2), errno.EIO))
-        with pytest.raises(StorageError):
-            self.queue.enqueue(b"")
+        with pytest.raises(StorageError) as raised:
+            changes[self.random.randrange(len(changes))]()
+        assert not raised.value.definite, "the error of a poisoned queue denies an effect"
         if self.has_lock_file:  # Even a poisoned queue keeps other instances out.
             with pytest.raises(DeliveryLocked):
                 DeliveryQueue(STORE, fs=self.host.start().fs)
@@ -185,6 +198,9 @@ class DeliveryLeases(SpecMachine):
             return
         sizes = [len(data) for name, data in self.host.files().items() if "segment" in name]
         assert len(sizes) <= self.limits["max_segments"], "the log has too many segments"
+        stats = self.queue.stats()
+        assert (stats["segments"], stats["log_bytes"]) == (len(sizes), sum(sizes)), "a size differs"
+        assert self.queue.truncation is None, "the queue reports a torn record, but none was torn"
         assert max(sizes, default=0) <= self.limits["segment_bytes"], "a segment is too large"
         assert self.queue.enqueue(bytes(self.payload_max + 1)) == Enqueued(Result.TOO_LARGE)
 
@@ -215,7 +231,8 @@ class DeliveryLeases(SpecMachine):
                 assert self.queue.read(number) == Payload(gone), f"read is not {gone.name}"
                 assert self.queue.ack(number) is gone, f"ack is not {gone.name}"
         counts, stats = Counter(view.state for view in views.values()), self.queue.stats()
-        assert {state: stats[f"items_{state}"] for state in counts} == counts, "the counters differ"
+        for state in ("available", "leased", "delayed", "quarantined"):
+            assert stats[f"items_{state}"] == counts[state], f"the counter items_{state} differs"
 
     @invariant()
     def offers_what_can_be_claimed(self) -> None:

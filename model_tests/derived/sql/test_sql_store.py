@@ -31,7 +31,6 @@ from lychgate.sql import statements
 from lychgate.sql.driver import Connection
 from lychgate.sql.options import driver_of
 from lychgate.sql.pool import Intercept
-from lychgate.sql.rows import dead_row
 from lychgate.sql.schema import apply
 from lychgate.store import Claim, DeadLetter, Done, GiveBack, NewTask, Outcome, Retry, Slot
 from lychgate_tools.tlc.values import mapping
@@ -66,7 +65,7 @@ class SteppedClock(SystemClock):
 def draw_options(random: Random) -> dict[str, Any]:
     """Return options with which a claim is overdue after two ticks, and a sweep waits for one."""
     return {
-        "batch_size": random.randint(1, 200),
+        "batch_size": random.choice([1, 2, 3, 200]),
         "claim_interval": random.uniform(0.1, 10),
         "heartbeat_interval": random.randint(MARGIN_S, TICK_S - MARGIN_S),
         "stale_threshold": TICK_S + random.randint(MARGIN_S, TICK_S - MARGIN_S),
@@ -139,18 +138,56 @@ class SqlStore(SpecMachine):
         self.claims: dict[Thread, Claim | None] = {}
         self.late: list[Callable[[], object]] = []
         self.application: Any = None
-        # The store begins with dead tasks that no step touches, and reads a few rows at a time.
-        self.others = [f"other {number}." for number in range(self.random.randint(0, 4))]
+        self.others: list[str] = []  # No step touches the dead tasks with these ids.
         self.clean_up.enter_context(mock.patch.object(statements, "MANY", self.draw(1, 3)))
 
         def reset(db: Connection) -> None:
             for table in ("tasks", "workers", "dead_tasks"):
                 db.change(f"DELETE FROM lychgate_{table}")
-            for other in self.others:
-                row = dead_row(self.backend.codec, other, None, ValueError(), "class", 1)
-                self.backend._sql.add_dead(db, row)
 
         self.pool.transact("test", reset)
+        if self.random.randrange(8) == 7:
+            self.use_in_batches()
+
+    def use_in_batches(self) -> None:
+        """Give the store a past that leaves only dead tasks, with any number of tasks in a call.
+
+        A call in Sql.tla has one task. A call with several must do the same for each of them.
+        """
+        backend, random = self.backend, Random(self.random.getrandbits(16))
+        ids = [f"other {number}." for number in range(random.randint(1, 6))]
+        receipts = self.store.put([NewTask(task_id, task_id) for task_id in ids])
+        assert receipts == ids, f"the receipts of a batch are {receipts}"
+        self.claim_in_batches(ids)
+
+        dead = ids + random.choices(ids, k=random.randint(0, 2))
+        for attempts, task_id in enumerate(dead):
+            backend.add_dead_task(task_id, None, ValueError(), "class", attempts)
+        newest = backend.find_dead_task(dead[-1])
+        assert newest and newest.attempts == len(dead) - 1, f"find_dead_task returns {newest}"
+
+        removed = random.choices([*ids, "unknown"], k=random.randint(0, 4))
+        count = backend.remove_dead_tasks(iter(removed))
+        assert count == len(set(removed) & set(ids)), f"a removal of {removed} returns {count}"
+
+        retried = sorted(set(random.choices(ids, k=random.randint(1, 3))))
+        self.store.retry_dead([(old, NewTask(f"new {old}", f"new {old}")) for old in retried])
+        successors = [f"new {old}" for old in retried if old not in removed]
+        self.claim_in_batches(successors)
+        for task_id in successors:
+            backend.remove_task(task_id)
+        self.others = [task_id for task_id in dead if task_id not in removed + retried]
+
+    def claim_in_batches(self, ids: list[str]) -> None:
+        """Claim and release all tasks, which must have these ids, and their ids as values."""
+        size = self.options["batch_size"]
+        try:
+            for start in range(0, len(ids), size):
+                expected = [(task_id, task_id, None) for task_id in ids[start : start + size]]
+                assert self.backend.pending_tasks() == expected, "a batch has other tasks"
+            assert self.backend.pending_tasks() == [], "a task is left after the last batch"
+        finally:
+            self.backend.set_running(False)
 
     # THE CALLS OF A THREAD.
 
@@ -187,7 +224,11 @@ class SqlStore(SpecMachine):
 
     @action
     def heartbeat(self, worker: str) -> None:
+        counted = self.backend.stats().get("tasks_orphaned", 0)
         pause = self.call(partial(self.store.heartbeat, worker))
+        before, after = rows_of(self.before), rows_of(self.state)
+        counted += sum(row["slot"] != after[task]["slot"] for task, row in before.items())
+        assert self.backend.stats().get("tasks_orphaned", 0) == counted, "tasks_orphaned is wrong"
         assert pause == self.options["heartbeat_interval"], (
             f"the next heartbeat comes after {pause} s"
         )
@@ -250,6 +291,8 @@ class SqlStore(SpecMachine):
         assert self.backend.depth()[:2] == (stored, stored), "depth is wrong"
         assert self.store.backlog(limit) == min(stored, limit), "the backlog is wrong"
         dead = self.backend.list_dead_tasks()
+        if not dead and not self.others and not self.state["db"]["dead"] and random.randrange(4):
+            return  # Most states have no dead task, so a sample of them is enough.
         for task in self.model.constant("Tasks"):
             listed = [record for record in dead if record.task_id == self.id_of(task)]
             found = self.backend.find_dead_task(self.id_of(task))

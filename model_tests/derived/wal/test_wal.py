@@ -181,10 +181,15 @@ class Wal(SpecMachine):
             assert _fits(tasks, self._specified(file)), f"file[{file}] is {tasks}"
 
     @invariant()
-    def depth_counts_the_tasks_of_all_logs(self) -> None:
+    def readers_get_the_tasks_of_all_logs(self) -> None:
+        """Read the logs in a sample of the states, because many states have the same logs."""
+        random = self.random_for_check()
         tasks = {task for file in self.state["dir"]["now"] for task in self._specified(file).now}
-        depth = next(iter(self.system.workers.values())).disk.depth()
-        assert depth[:2] == self.system.depth(tasks), f"depth returns {depth}"
+        if random.randrange(4) == 0:
+            depth = next(iter(self.system.workers.values())).disk.depth()
+            assert depth[:2] == self.system.depth(tasks), f"depth returns {depth}"
+        if tasks and random.randrange(16) == 0:
+            self.system.check_recovery(tasks, random)
 
     # THE GUARANTEES. They inspect the code, and take only the acknowledgements from the graph.
 

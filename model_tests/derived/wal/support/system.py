@@ -9,9 +9,11 @@ from __future__ import annotations
 import errno
 from bisect import bisect
 from collections.abc import Callable, Collection, Iterable, Mapping
+from random import Random
 from typing import Any, NamedTuple
 from unittest.mock import patch
 
+from derived.wal.support.recovery import check_recovery
 from harness.disk_files import CODECS, LOG, PREFIX, line_of, log_entry, task_of, text, waiting_tasks
 from harness.host import CUTS_MAX, STORE, Host, ShortFs
 from harness.scheduler import SystemCall
@@ -339,6 +341,11 @@ class System:
         """Return how many these tasks are, and how many of them are due."""
         now = self._host.machine.clock
         return len(tasks), sum((self._added[task][2] or now) <= now for task in tasks)
+
+    def check_recovery(self, tasks: Collection[str], random: Random) -> None:
+        """Check that a new worker would recover exactly these tasks if all others died now."""
+        logged = [self._added[task] for task in tasks]
+        check_recovery(self._host.files(), logged, self._codec, random)
 
     def opened_by(self, name: str) -> frozenset[int]:
         descriptors = self.workers[name].fs.descriptors().values()
