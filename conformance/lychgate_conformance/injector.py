@@ -147,6 +147,8 @@ class SystemCall:
     cuts: tuple[FaultKind, ...] = ()
     """The ways in which it can be a short read or a short write."""
     action: Action | None = None
+    locks_held: int | None = None
+    """The number of locks that the worker has before it, if it locks or unlocks a file."""
 
     def __str__(self) -> str:
         return f"{self.name}({self.path})"
@@ -160,10 +162,10 @@ class Held:
         self._fd = call.args[0] & 0xFFFFFFFF
         self.name, self._files = _WATCHED[call.number]
 
-    def on_files(self, directory: Path, with_cuts: bool) -> SystemCall | None:
+    def on_files(self, directory: Path, in_detail: bool) -> SystemCall | None:
         """Describe the call if it uses a file below this directory, or else return None.
 
-        `with_cuts` also finds out whether the call can be short, which is slow.
+        `in_detail` also finds its `cuts` and `locks_held`, which is slow.
         """
         if self.name == "fcntl" and self._args[1] not in _LOCK_COMMANDS:
             return None
@@ -181,9 +183,11 @@ class Held:
         changes = self.name in MUTATING and bool(flags & (os.O_CREAT | os.O_TRUNC))
         # Linux does not fail to release a lock, and `fcntl` may be doing that.
         unlocks = self.name == "fcntl" or (self.name == "flock" and self._args[1] & fcntl.LOCK_UN)
-        cuts = tuple(self._short_lengths()) if with_cuts else ()
+        cuts = tuple(self._short_lengths()) if in_detail else ()
         action = _action(self.name, prefix + inside[-1], flags) if changes else None
-        return SystemCall(self.name, inside[-1], changes, not unlocks, cuts, action)
+        counts_locks = in_detail and self.name in ("flock", "fcntl")
+        locks_held = len(procfs.locks(self.thread)) if counts_locks else None
+        return SystemCall(self.name, inside[-1], changes, not unlocks, cuts, action, locks_held)
 
     def on_connection(self) -> SystemCall | None:
         """Describe the call if it sends or receives on a connection."""

@@ -1,12 +1,16 @@
-"""The suite skips a pause only if the worker cannot tell it from one that was tried."""
+"""The pauses that the suite skips, or leaves out of its sample, do not hide these races."""
 
 from __future__ import annotations
 
+import fcntl
 import json
 import os
 import secrets
+import time
 from pathlib import Path
 from typing import Any
+
+import pytest
 
 from harness.needs import needs_injector
 from lychgate_conformance import Effect, Options, Target, run
@@ -52,3 +56,31 @@ def test_a_race_after_a_call_that_the_injector_does_not_hold_is_found() -> None:
     assert (Effect.LOST, "write") in [
         (finding.effect, finding.cause.system_call) for finding in report.findings
     ]
+
+
+class TwoTransactions(SeeksThenWrites):
+    """A log that gives up its lock once between finding its end and writing there."""
+
+    def lock(self) -> None:
+        """Poll as SQLite does. A worker that waits in the kernel would get into the gap anyway."""
+        while True:
+            try:
+                return fcntl.flock(self.fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                time.sleep(0.1)
+
+    def change(self, task_id: str, task: object) -> None:
+        for _ in range(200):  # A transaction of SQLite also makes many calls on its locks.
+            self.lock()
+        os.lseek(self.fd, 0, os.SEEK_END)
+        fcntl.flock(self.fd, fcntl.LOCK_UN)
+        self.lock()
+        os.write(self.fd, f"{json.dumps({task_id: task}):200}\n".encode())
+        fcntl.flock(self.fd, fcntl.LOCK_UN)
+
+
+@pytest.mark.slow
+def test_a_sample_has_the_pause_between_two_transactions() -> None:
+    options = Options(["pause"], "open 2/open | task:a |", shrinks=False, fail_fast=True)
+    [finding] = run(Target(TwoTransactions), options).findings
+    assert finding.effect is Effect.LOST
