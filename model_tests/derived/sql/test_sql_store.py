@@ -148,6 +148,10 @@ class SqlStore(SpecMachine):
         self.pool.transact("test", reset)
         if self.random.randrange(8) == 7:
             self.use_in_batches()
+        else:
+            self.others = [f"other {number}." for number in range(self.random.randint(0, 4))]
+            for other in self.others:
+                self.backend.add_dead_task(other, None, ValueError(), "class", 1)
 
     def use_in_batches(self) -> None:
         """Give the store a past that leaves only dead tasks, with any number of tasks in a call.
@@ -291,8 +295,6 @@ class SqlStore(SpecMachine):
         assert self.backend.depth()[:2] == (stored, stored), "depth is wrong"
         assert self.store.backlog(limit) == min(stored, limit), "the backlog is wrong"
         dead = self.backend.list_dead_tasks()
-        if not dead and not self.others and not self.state["db"]["dead"] and random.randrange(4):
-            return  # Most states have no dead task, so a sample of them is enough.
         for task in self.model.constant("Tasks"):
             listed = [record for record in dead if record.task_id == self.id_of(task)]
             found = self.backend.find_dead_task(self.id_of(task))

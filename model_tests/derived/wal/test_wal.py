@@ -182,12 +182,11 @@ class Wal(SpecMachine):
 
     @invariant()
     def readers_get_the_tasks_of_all_logs(self) -> None:
-        """Read the logs in a sample of the states, because many states have the same logs."""
+        """Count the tasks in every state, and recover them in a sample of the states."""
         random = self.random_for_check()
         tasks = {task for file in self.state["dir"]["now"] for task in self._specified(file).now}
-        if random.randrange(4) == 0:
-            depth = next(iter(self.system.workers.values())).disk.depth()
-            assert depth[:2] == self.system.depth(tasks), f"depth returns {depth}"
+        depth = next(iter(self.system.workers.values())).disk.depth()
+        assert depth[:2] == self.system.depth(tasks), f"depth returns {depth}"
         if tasks and random.randrange(16) == 0:
             self.system.check_recovery(tasks, random)
 
