@@ -60,8 +60,7 @@ def interrupt(
         # which no signal can, and later tests would then hang. So the port is interrupted only
         # where a signal could interrupt it.
         is_port_line = event == "line" and path.endswith("os_fs.py")
-        # Python 3.15 reports the return of a lock's `__enter__`, but runs no handler there. Python
-        # 3.14 does run one, which no program can guard against, and docs/guide.md says so.
+        # Python 3.15 reports the return of a lock's `__enter__`, but runs no handler there.
         is_entering = event == "c_return" and getattr(argument, "__name__") == "__enter__"
         if event in events and "/reference/lychgate/" in path and not (is_port_line or is_entering):
             if next(seen) == place:
@@ -130,6 +129,10 @@ CALLS: dict[str, Callable[[Disk], object]] = {
 }
 
 
+@pytest.mark.skipif(
+    sys.version_info[:2] == (3, 14),
+    reason="in Python 3.14, a signal can make `with` keep its lock; see docs/guide.md, or use 3.15",
+)
 @pytest.mark.parametrize("name", CALLS)
 def test_all_threads_can_go_on_after_a_signal(tmp_path: Path, name: str) -> None:
     """CPython runs a handler when a Python function begins, and when a C function has returned."""

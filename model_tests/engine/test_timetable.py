@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from hypothesis import given
+from hypothesis import strategies as st
+
 from lychgate import ManualClock
 from lychgate.queue.timetable import Timetable
 
-HOUR = 3600.0
+MINUTES, ERRORS = st.integers(1, 60), st.integers(-60, 60)
 
 
 class WrongClock(ManualClock):
@@ -15,21 +18,18 @@ class WrongClock(ManualClock):
         return self.elapsed() + self.error
 
 
-def test_a_clock_that_is_wrong_for_a_while_makes_no_task_early() -> None:
-    """While two tasks wait, the clock is set back by an hour and corrected a hundred times.
-
-    See requirement U11.
-    """
+@given(st.lists(MINUTES, min_size=1), st.lists(st.tuples(ERRORS, st.integers(0, 10)), min_size=3))
+def test_a_task_is_due_once_either_clock_has_reached_its_time(
+    delays: list[int], changes: list[tuple[int, int]]
+) -> None:
+    """While the tasks wait, the wall clock gets one error after another, and time passes."""
     clock = WrongClock()
-    table = Timetable(clock)
-    table.add("later", clock.now() + 1800)
-    table.add("first", clock.now() + 900)
-    for _ in range(100):
-        for clock.error in (-HOUR, 0.0):
-            assert table.count_due() == 0
-        clock.move(8)
-    clock.error = -HOUR
-    clock.move(100)
-    assert table.count_due() == 1, "a clock that was set back delays no task"
-    clock.error = 1000.0
-    assert table.count_due() == 2, "a task is due when the wall clock shows its time"
+    table, start = Timetable(clock), clock.now()
+    for number, delay in enumerate(delays):
+        table.add(str(number), start + 60 * delay)
+    latest = start
+    for error, minutes in changes:
+        clock.error = 60 * error
+        clock.move(60 * minutes)
+        latest = max(latest, clock.now(), clock.elapsed())
+        assert table.count_due() == sum(start + 60 * delay <= latest for delay in delays)
