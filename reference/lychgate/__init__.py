@@ -25,6 +25,7 @@ change. To read the code, follow a task from the top down:
 from lychgate.backend import Backend, ClaimLost, DeadRecord, Depth, PendingTask
 from lychgate.clock import Clock
 from lychgate.config import configure
+from lychgate.core.fs import OpenMode, Status
 from lychgate.disk.backend import Disk
 from lychgate.disk.os_fs import ResolvingFs
 from lychgate.errors import (
@@ -59,7 +60,7 @@ from lychgate.sql.errors import SchemaError, SqlError
 from lychgate.sql.pool import Intercept
 from lychgate.store import Receipt
 from lychgate.testing import ManualClock, Memory
-from lychgate.threads import Locks, Threads
+from lychgate.threads import Condition, Lock, Locks, Threads
 
 __all__ = [
     "Backend",
@@ -67,6 +68,7 @@ __all__ = [
     "Clock",
     "ClosedError",
     "Codec",
+    "Condition",
     "ConfigError",
     "Current",
     "DeadRecord",
@@ -80,12 +82,14 @@ __all__ = [
     "Interval",
     "JsonCodec",
     "Limits",
+    "Lock",
     "Locks",
     "LychgateError",
     "ManualClock",
     "Memory",
     "Nil",
     "NotRetriable",
+    "OpenMode",
     "PendingTask",
     "Queue",
     "QueueBusy",
@@ -100,6 +104,7 @@ __all__ = [
     "SchemaError",
     "Sql",
     "SqlError",
+    "Status",
     "StorageError",
     "StoreUnavailable",
     "Task",
