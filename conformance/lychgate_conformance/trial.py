@@ -150,12 +150,14 @@ def try_crashes(
     patterns: Collection[MissingSyncPattern] = (),
     is_enough: Callable[[Finding], bool] = lambda _: False,
     first_states_max: int = 0,
+    on_finding: Callable[[Finding], None] = lambda _: None,
 ) -> Trial:
     """Run a scenario, and judge its history and its crash states.
 
     The crash is a power cut or, for the kind `kill`, a kill of the backend's server. The search
     assumes the missing fsyncs of `patterns`, and ends at a finding for which `is_enough` is true.
-    `first_states_max` replaces the usual number of states of the first crash.
+    `first_states_max` replaces the usual number of states of the first crash. `on_finding` gets
+    each bad crash state as soon as it is found.
     """
     trial = try_history(backend, name, scenario, records=True)
     if trial.findings:
@@ -174,6 +176,7 @@ def try_crashes(
             trial.bad_states[len(trial.findings)] = bad
             trial.findings.append(_finding_in(bad, kind, name, scenario))
             assumed.update([bad.pattern] if bad.pattern else [])
+            on_finding(trial.findings[-1])
             if is_enough(trial.findings[-1]):
                 return True
         trial.crash_states += crashes.tried

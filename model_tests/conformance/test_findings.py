@@ -10,9 +10,10 @@ import pytest
 
 from conformance import small_stores as stores
 from harness.needs import needs_injector, needs_strace
-from lychgate_conformance import Effect, Kind, Options, Report, Target, Verdict, run
+from lychgate_conformance import Effect, Kind, Options, Report, Target, UsageError, Verdict, run
 from lychgate_conformance.finding import Signature
 from lychgate_conformance.report.text import as_text
+from lychgate_conformance.suite import Interrupted
 from lychgate_tools.cli import main
 
 REPLACE = "task:b task:a | task:a | task:c"
@@ -93,6 +94,26 @@ def test_a_known_failure_hides_no_other() -> None:
     assert report.exit_code == 1
     [new] = report.new_findings
     assert str(new.signature) == "error remove_task came-back (interrupted call)"
+
+
+@needs_injector
+@needs_strace
+def test_a_bad_crash_state_is_reported_before_the_search_has_ended() -> None:
+    def press_ctrl_c(finding: object) -> None:
+        raise KeyboardInterrupt
+
+    options = Options(["power-cut"], "add-task")
+    with pytest.raises(Interrupted) as raised:
+        run(Target(stores.ForgetsTheDirectory), options, on_finding=press_ctrl_c)
+    report = raised.value.report
+    assert report.findings and verdict(report, Kind.POWER_CUT) is Verdict.FAILED
+    assert "crash states were tried" not in as_text(report)
+
+
+def test_a_known_failure_needs_a_signature() -> None:
+    known: Any = {"files modes wrong-result": "issue 12"}
+    with pytest.raises(UsageError, match="must be a Signature"):
+        run(Target("disk"), Options(["files"], known=known))
 
 
 def test_a_known_failure_that_has_gone_is_named() -> None:
