@@ -9,6 +9,8 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
+from harness.host import STORE, Host
+from lychgate.delivery import DeliveryQueue, Result
 from lychgate.delivery.format import (
     REASON_BYTES_MAX,
     U32_MAX,
@@ -128,3 +130,20 @@ def test_a_reason_is_cut_between_characters(text: str, size: int, repeats: int) 
     kept = cut_reason(reason, size).decode()
     assert len(kept.encode()) <= size and reason.startswith(kept)
     assert kept == reason or len(reason[: len(kept) + 1].encode()) > size
+
+
+@given(st.lists(st.tuples(st.integers(300, 1200), st.integers(0, 12)), min_size=2, max_size=4))
+def test_the_segments_obey_the_limit_of_each_opening(openings: list[tuple[int, int]]) -> None:
+    """Each opening has its own size of a segment, and enqueues some items (L12)."""
+    host = Host(None)
+    for segment_bytes, items in openings:
+        with DeliveryQueue(
+            STORE,
+            max_payload_bytes=50,
+            segment_bytes=segment_bytes,
+            max_segments=100,
+            fs=host.start().fs,
+        ) as queue:
+            for _ in range(items):
+                assert queue.enqueue(bytes(50)).result is Result.OK
+            assert max(map(len, host.files().values())) <= segment_bytes

@@ -172,18 +172,21 @@ def test_keys_and_transactions_need_a_database(app: App) -> None:
     assert queue.depth().waiting == 0
 
 
-def test_a_full_queue_refuses_until_a_worker_has_made_room(app: App) -> None:
+@pytest.mark.parametrize("batches", [(1, 1, 1), (1, 2), (3,)])
+def test_a_full_queue_refuses_until_a_worker_has_made_room(
+    app: App, batches: tuple[int, ...]
+) -> None:
     """Delayed tasks do not count towards the high-water mark (U5)."""
     work = app.tasks.task(name="work")(lambda: None)
     queue = app.queue(Limits(high_water=3, enqueue_timeout=0.02))
-    for _ in range(3):
+    for size in batches:
         queue.enqueue(work, delay=3600)
-        queue.enqueue(work)
+        queue.enqueue_many([TaskCall(work)] * size)
     with pytest.raises(QueueFull, match="nothing was enqueued"):
         queue.enqueue(work)
     queue.run(until_idle=True)
     queue.enqueue(work)
-    assert queue.depth()[:2] == (4, 1)
+    assert queue.depth()[:2] == (len(batches) + 1, 1)
 
 
 @pytest.mark.parametrize("app", ["memory", "disk", "sqlite"], indirect=True)

@@ -9,6 +9,9 @@ import subprocess
 import sys
 import threading
 from collections import Counter
+from collections.abc import Callable
+from contextlib import suppress
+from itertools import count
 
 import pytest
 
@@ -191,3 +194,32 @@ sql = Sql({sqlite_url!r}, max_claims=2, codec=Deadly())
             interrupt_all(backend)
         [dead] = backend.list_dead_tasks()
         assert (dead.context, dead.error_class) == ("payload", "lychgate.WorkerDied")
+
+
+@pytest.mark.parametrize("has_committed", [False, True])
+def test_a_failed_poll_hides_no_task_from_the_next(sqlite_url: str, has_committed: bool) -> None:
+    """Each transaction of a poll fails in turn, while a sound and a corrupt task are due."""
+
+    def intercept(step: str, transaction: Callable[[], object]) -> object:
+        steps.append(step)
+        if len(steps) != failing:
+            return transaction()
+        if has_committed:
+            transaction()
+        raise SqlError(step, "test", "it has failed", "call again", definite=not has_committed)
+
+    for number in count(1):
+        steps, failing = list[str](), 0
+        with Sql(sqlite_url, intercept=intercept) as worker:
+            worker.add_task(1, None, "corrupt")
+            do(sqlite_url, "UPDATE lychgate_tasks SET serialized_task = :data", data=b"{")
+            worker.add_task(1, None, "sound")
+            claimed, failing = list[str](), len(steps) + number
+            with suppress(SqlError):
+                claimed += claim(worker)
+            has_failed, failing = len(steps) >= failing, 0
+            assert claimed + claim(worker) == ["sound"]
+            worker.remove_task("sound")
+            assert worker.remove_dead_tasks(["corrupt"]) == 1
+        if not has_failed:
+            break

@@ -149,16 +149,27 @@ def test_under_asyncio(shop: str) -> None:
     assert orders_and_mails(shop)[1] == ([1, 2] if shop.startswith("postgresql:") else [1])
 
 
-def test_each_option_stores_the_same_row_on_each_way(url: str) -> None:
-    later = time.time() + 3600
-    delays: list[dict[str, Any]] = [{}, {"delay": 3600}, {"delay_until": later}]
+@pytest.mark.parametrize("clock_error", [0, -7200, 7200])
+def test_each_option_stores_the_same_row_on_each_way(url: str, clock_error: float) -> None:
+    """The database's clock says when a task is due, however wrong that of the producer is."""
+
+    class WrongClock(SystemClock):
+        def now(self) -> float:
+            return super().now() + clock_error
+
+    clock, later = WrongClock(), time.time() + 3600
+    delays: list[dict[str, Any]] = [{}, {"delay": 3600}, {"delay_until": later + clock_error}]
     with Sql(url) as backend, closing(connect(url)) as own:
-        queues: list[Any] = [Queue(backend, registry=TASKS), aio.Queue(backend, registry=TASKS)]
+        queues: list[Any] = [
+            Queue(backend, registry=TASKS, clock=clock),
+            aio.Queue(backend, registry=TASKS, clock=clock),
+        ]
         for queue, transaction, key, delay in product(queues, [None, own], [None, "k"], delays):
             result = queue.options(transaction=transaction, key=key, **delay).enqueue(mail, 1)
             task_id = result if isinstance(result, str) else asyncio.run(result)
             own.commit()
-            rows = ask(url, "SELECT id, task_key, due_at > :at FROM lychgate_tasks", at=later - 9)
+            query = "SELECT id, task_key, abs(due_at - :at) < 900 FROM lychgate_tasks"
+            rows = ask(url, query, at=later)
             assert rows == [(task_id, key, bool(delay))]
             do(url, "DELETE FROM lychgate_tasks")
 
