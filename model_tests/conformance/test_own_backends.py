@@ -5,6 +5,8 @@
 
 from __future__ import annotations
 
+import subprocess
+import sys
 from pathlib import Path
 from typing import cast
 
@@ -53,3 +55,16 @@ def test_a_plain_queue_without_files_is_not_read_from_files(tmp_path: Path) -> N
     ids = [first.add_task(number) for number in range(3)]
     first.remove_task(ids[0])
     assert second.pending_tasks() == first.pending_tasks() == [(ids[1], 1, None), (ids[2], 2, None)]
+
+
+def test_a_worker_runs_no_finalizer_of_the_program_that_calls_the_suite(tmp_path: Path) -> None:
+    """A forked worker drops its exit handlers, and only one of them refers to this directory."""
+    program = f"""
+import atexit, os, tempfile
+from lychgate_conformance import Options, Target, run
+
+atexit.register(tempfile.TemporaryDirectory(dir={str(tmp_path)!r}).cleanup)
+run(Target("disk"), Options(["calls"], "task:a"))
+assert os.listdir({str(tmp_path)!r}), "a worker has deleted the directory"
+"""
+    subprocess.run([sys.executable, "-c", program], check=True)

@@ -18,6 +18,7 @@ import sys
 import tempfile
 import threading
 import traceback
+import weakref
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import NoReturn
@@ -89,6 +90,9 @@ def _detach_from_suite(streams: tuple[int, int, int], channel: socket.socket | N
         with suppress(OSError):  # Only Yama knows this call, and would keep strace from attaching.
             libc("prctl", _PR_SET_PTRACER, os.getppid(), 0, 0, 0)
     gc.freeze()  # No object of the suite may be collected here, and close a descriptor.
+    # Dropping an exit handler may free an object of the suite's caller, such as a temporary
+    # directory. Its finalizer would delete that directory, so the finalizers must go first.
+    weakref.finalize._registry.clear()  # type: ignore[attr-defined]  # The stubs omit this name.
     atexit._clear()
     for signal_number in STOP_SIGNALS:
         signal.signal(signal_number, signal.SIG_DFL)
