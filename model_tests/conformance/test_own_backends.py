@@ -58,13 +58,14 @@ def test_a_plain_queue_without_files_is_not_read_from_files(tmp_path: Path) -> N
 
 
 def test_a_worker_runs_no_finalizer_of_the_program_that_calls_the_suite(tmp_path: Path) -> None:
-    """A forked worker drops its exit handlers, and only one of them refers to this directory."""
+    """Only exit handlers refer to these objects, so a worker may neither run nor drop those."""
     program = f"""
 import atexit, os, tempfile
 from lychgate_conformance import Options, Target, run
 
 atexit.register(tempfile.TemporaryDirectory(dir={str(tmp_path)!r}).cleanup)
+atexit.register(tempfile.NamedTemporaryFile(dir={str(tmp_path)!r}).close)
 run(Target("disk"), Options(["calls"], "task:a"))
-assert os.listdir({str(tmp_path)!r}), "a worker has deleted the directory"
+assert len(os.listdir({str(tmp_path)!r})) == 2, "a worker has deleted one of them"
 """
     subprocess.run([sys.executable, "-c", program], check=True)

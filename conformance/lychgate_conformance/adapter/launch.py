@@ -1,8 +1,8 @@
 """Turn a forked child of the suite into an adapter process.
 
 A Python backend is served by the child itself, because starting an interpreter would be most of the
-cost of a run. The child must then look like a new process: it has no descriptor, exit handler or
-signal handler of the suite, and it ends as Python does.
+cost of a run. The child must then look like a new process: it has no descriptor of the suite, runs
+none of the suite's exit handlers and signal handlers, and ends as Python does.
 """
 
 from __future__ import annotations
@@ -18,13 +18,12 @@ import sys
 import tempfile
 import threading
 import traceback
-import weakref
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import NoReturn
 
 from lychgate_conformance import injector
-from lychgate_conformance.adapter.python_adapter import Adapter, serve
+from lychgate_conformance.adapter.python_adapter import serve
 from lychgate_conformance.adapter.queue_check import CheckingAdapter
 from lychgate_conformance.adapter.resolve import Factory, resolve
 from lychgate_conformance.errors import SuiteError
@@ -64,7 +63,6 @@ def become(
     If there is a `channel`, install the fault injector's seccomp filter, and send its listener
     there. `boot` counts the simulated power cuts so far, each of which changes the boot id.
     """
-    exit_code = 1
     try:
         _detach_from_suite(streams, channel)
         if boot:
@@ -73,14 +71,13 @@ def become(
         if isinstance(program, tuple):
             signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores it, and exec keeps that.
             os.execvp(program[0], program)
-        _serve_and_exit(CheckingAdapter(resolve(program), {}))
-        exit_code = 0
+        _serve_and_exit(program)
     except (SuiteError, OSError) as error:
         os.write(2, f"{error}\n".encode(errors="replace"))
     except BaseException:  # The backend may raise anything, even SystemExit.
         os.write(2, traceback.format_exc().encode(errors="replace"))
     finally:
-        os._exit(exit_code)
+        os._exit(1)
 
 
 def _detach_from_suite(streams: tuple[int, int, int], channel: socket.socket | None) -> None:
@@ -90,10 +87,6 @@ def _detach_from_suite(streams: tuple[int, int, int], channel: socket.socket | N
         with suppress(OSError):  # Only Yama knows this call, and would keep strace from attaching.
             libc("prctl", _PR_SET_PTRACER, os.getppid(), 0, 0, 0)
     gc.freeze()  # No object of the suite may be collected here, and close a descriptor.
-    # Dropping an exit handler may free an object of the suite's caller, such as a temporary
-    # directory. Its finalizer would delete that directory, so the finalizers must go first.
-    weakref.finalize._registry.clear()  # type: ignore[attr-defined]  # The stubs omit this name.
-    atexit._clear()
     for signal_number in STOP_SIGNALS:
         signal.signal(signal_number, signal.SIG_DFL)
     signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
@@ -131,13 +124,21 @@ def _show_boot_id(boot: int) -> None:
         libc("mount", os.fsencode(file.name), _BOOT_ID, None, _BIND, None)
 
 
-def _serve_and_exit(adapter: Adapter) -> None:
+def _serve_and_exit(program: str | Factory) -> None:
     """Serve until the input ends. Then do what Python does at an exit, which `os._exit` does not.
 
     A store may rely on each of these steps to write what it keeps in memory.
     """
+
+    def free_stores() -> None:
+        adapter.stores.clear()
+        gc.collect()
+
+    # Exit handlers run in reverse order: those of the backend, then these two, and so never the
+    # inherited ones. Dropping those instead could free, and thus delete, a caller's temporary file.
+    atexit.register(os._exit, 0)
+    atexit.register(free_stores)
+    adapter = CheckingAdapter(resolve(program), {})
     serve(adapter)
     threading._shutdown()  # type: ignore[attr-defined]  # The stubs omit this private name.
     atexit._run_exitfuncs()
-    adapter.stores.clear()
-    gc.collect()
