@@ -6,6 +6,7 @@ import os
 import sqlite3
 import tempfile
 from collections.abc import Callable, Sequence
+from contextlib import ExitStack, closing
 from typing import Any, Literal, NamedTuple
 
 from lychgate import Sql
@@ -31,12 +32,16 @@ def sqlite_directory() -> tempfile.TemporaryDirectory[str]:
     return tempfile.TemporaryDirectory(dir="/dev/shm" if os.access("/dev/shm", os.W_OK) else None)
 
 
-def tap(backend: Sql, hook: Hook) -> None:
-    """Let `hook` decide at each point whether the connections of a backend fail, and how."""
+def tap(backend: Sql, hook: Hook) -> ExitStack:
+    """Let `hook` decide at each point whether the connections of a backend fail, and how.
+
+    Closing the result closes all of those connections, as the kernel does when a process ends.
+    """
     driver: Any = backend._pool.driver
-    connect = driver.connect
-    driver.connect = lambda: _Tapped(connect(), driver.name, hook)
+    connect, opened = driver.connect, ExitStack()
+    driver.connect = lambda: _Tapped(opened.enter_context(closing(connect())), driver.name, hook)
     backend._pool.close_idle()
+    return opened
 
 
 class _Tapped:
