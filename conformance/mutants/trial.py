@@ -13,6 +13,8 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from lychgate_conformance import Options, Report, Target, Verdict, run
+from lychgate_conformance.errors import NotTested
+from lychgate_conformance.linux.strace import need_strace
 from lychgate_conformance.mutants import Mutant, catalogue
 
 _BROKEN_EDIT = re.compile(r"\b(Name|UnboundLocal|Attribute|Import|Reference|NoMethod)Error\b")
@@ -40,10 +42,15 @@ def catch_of(mutant: Mutant) -> Catch:
 
 
 def missing_program(mutant: Mutant) -> str:
-    """Return the name of a program that the trial needs and this machine lacks, or ""."""
-    needs_strace = "suite" not in mutant.notes or catch_of(mutant).kind == "power-cut"
-    needed = (mutant.program, "strace" if needs_strace else "")
-    return next((program for program in needed if program and shutil.which(program) is None), "")
+    """Say which program the trial needs and cannot use on this machine, or return ""."""
+    if mutant.program and shutil.which(mutant.program) is None:
+        return f"{mutant.program} is not installed"
+    try:
+        if "suite" not in mutant.notes or catch_of(mutant).kind == "power-cut":
+            need_strace()
+    except NotTested as error:
+        return str(error)
+    return ""
 
 
 def problem(mutant: Mutant) -> str:

@@ -22,9 +22,7 @@ FIRST_WINS = MUTANTS["first-wins"]
 @pytest.mark.parametrize("mutant", MUTANTS.values(), ids=MUTANTS)
 def test_the_suite_catches_a_mutant(mutant: Mutant) -> None:
     """If a scenario has changed, `./dev mutants --search NAME` finds the new note."""
-    if program := trial.missing_program(mutant):
-        pytest.skip(f"{program} is not installed")
-    if why := missing_server(mutant.backend):
+    if why := trial.missing_program(mutant) or missing_server(mutant.backend):
         pytest.skip(why)
     with server_for(mutant.backend):
         assert trial.problem(mutant) == ""
@@ -54,8 +52,8 @@ def test_a_broken_edit_does_not_count() -> None:
 def test_a_backend_that_fails_without_the_bug_does_not_count() -> None:
     note = {"suite": "power-cut first-use lost"}
     original = Mutant("original", "", "mutants.stores.original_disk:OriginalDisk", notes=note)
-    if program := trial.missing_program(original):
-        pytest.skip(f"{program} is not installed")
+    if why := trial.missing_program(original):
+        pytest.skip(why)
     assert trial.problem(original).startswith("without the bug, it reports lost")
 
 

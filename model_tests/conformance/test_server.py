@@ -16,7 +16,7 @@ import pytest
 from conformance.languages import survivors
 from conformance.test_pytest_plugin import run_pytest
 from examples.third_party import servers
-from harness.needs import needs_strace
+from harness.needs import needs_proc, needs_strace
 from lychgate_tools.cli import main
 
 LISTENS = """
@@ -150,6 +150,7 @@ def test_the_set_up_of_a_server_leaves_no_child(
     assert survivors(tmp_path) == []
 
 
+@needs_proc
 def test_a_backend_that_does_not_exist_is_not_blamed_on_the_server(
     capsys: pytest.CaptureFixture[str],
 ) -> None:

@@ -1,7 +1,7 @@
 """Keep the pages true: their examples run, their links work, and they name everything public.
 
 The tests treat the code blocks of a page as follows:
-* A `python` block runs as a program of its own. All blocks of a page share one directory.
+* A `python` block runs as a program of its own. The blocks of one test share a directory.
 * In a `console` block, each line that begins with `$` runs. The lines after it must appear in its
   output, in order. `...` matches any text, and a number matches any number.
 * A block that the tests cannot run follows the comment `<!-- not run by the tests: why -->`. A
@@ -16,6 +16,7 @@ import re
 import shlex
 import subprocess
 import sys
+from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -29,8 +30,6 @@ from tools.programs import PROGRAM_OF, PROGRAMS, executable, parse
 ROOT = Path(__file__).parents[2]
 PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted((ROOT / "docs").glob("*.md"))]
 CHAPTERS = sorted((ROOT / "docs" / "how-it-works").glob("*.md"))  # Their blocks are excerpts.
-# A newcomer reads these pages first. Only `./test --all` runs the blocks of the others.
-FIRST = {ROOT / "README.md": [needs_injector], ROOT / "docs" / "quickstart.md": []}
 FENCE = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 NOT_RUN = re.compile(r"<!-- not run by the tests: [^>]{5,} -->\s*\Z")
 NOT_RUN_LINE = re.compile(r"# not run by the tests: .{5,}")
@@ -77,15 +76,26 @@ def commands(block: Block) -> list[tuple[str, list[str]]]:
 # --- Running the blocks --------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize(
-    "page",
-    [pytest.param(page, marks=FIRST.get(page, [pytest.mark.slow])) for page in PAGES],
-    ids=lambda page: page.name,
-)
-def test_every_block_runs(page: Path, tmp_path: Path) -> None:
+def _examples() -> Iterator[object]:
+    """Yield each list of blocks that one test runs, with its marks.
+
+    A newcomer reads the README and the quick start first, so only the other pages count as slow.
+    The examples of the README are independent, so a system skips only those that it cannot run.
+    """
+    readme, *other_pages = PAGES
+    for block in blocks(readme):
+        marks = [needs_injector] if "$ lychgate conform" in block.text else []
+        yield pytest.param([block], marks=marks, id=f"{readme.name}:{block.line}")
+    for page in other_pages:
+        marks = [] if page.name == "quickstart.md" else [pytest.mark.slow]
+        yield pytest.param(blocks(page), marks=marks, id=page.name)
+
+
+@pytest.mark.parametrize("example", list(_examples()))
+def test_every_block_runs(example: list[Block], tmp_path: Path) -> None:
     """The examples in the pages work as shown (D2, D5, U1)."""
-    for block in blocks(page):
-        assert block.kind in KINDS, f"{page.name}:{block.line}: a block of kind {block.kind!r}"
+    for block in example:
+        assert block.kind in KINDS, f"line {block.line} begins a block of an unknown kind"
         if not block.is_run:
             continue
         if block.kind == "python":

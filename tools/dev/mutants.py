@@ -78,9 +78,7 @@ def run(args: argparse.Namespace) -> int:
 def _try(name: str, searches: bool) -> Result:
     """Run the suite on a mutant: the scenario that should catch it, or all if `searches`."""
     mutant = catalogue()[name]
-    if program := trial.missing_program(mutant):
-        return Result(name, NOT_TRIED, f"{program} is not installed")
-    if why := missing_server(mutant.backend):
+    if why := trial.missing_program(mutant) or missing_server(mutant.backend):
         return Result(name, NOT_TRIED, why)
     if searches:
         with server_for(mutant.backend):

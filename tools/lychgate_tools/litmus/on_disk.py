@@ -32,7 +32,7 @@ class RealDirectory:
         elif verb == "fsync":
             os.fsync(self._descriptor(path))
         elif verb == "fdatasync":
-            os.fdatasync(self._descriptor(path))
+            getattr(os, "fdatasync", os.fsync)(self._descriptor(path))  # macOS has only fsync.
         elif verb == "fsyncdir":
             on_directory(path, os.fsync)
         elif verb == "sync":
