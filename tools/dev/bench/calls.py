@@ -83,7 +83,13 @@ def _persist_queue(directory: Path) -> Iterator[Call]:
 def _litequeue(directory: Path) -> Iterator[Call]:
     with closing(import_module("litequeue").LiteQueue(str(directory / "queue.db"))) as queue:
         queue.conn.execute("PRAGMA synchronous = FULL")
-        yield lambda: queue.put(json.dumps(_TASK))
+        lock = threading.Lock()  # The queue has one connection, and does not protect it itself.
+
+        def put() -> None:
+            with lock:
+                queue.put(json.dumps(_TASK))
+
+        yield put
 
 
 @contextmanager
