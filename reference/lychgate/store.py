@@ -153,7 +153,7 @@ class Store(Protocol):
 
 @runtime_checkable
 class SupportsStore(Protocol):
-    """A backend has this method if it hands out claims by itself. Others get `adapter.py`."""
+    """A backend has this method if it hands out claims by itself. Others get `BackendStore`."""
 
     def as_store(self, clock: Clock) -> Store:
         """Return the store for a queue that computes due times with this clock."""

@@ -4,7 +4,7 @@ No file system changes two files atomically. So a task is made durable in its ne
 leaves the old one. A crash may then leave the task in both places, but never in neither. The next
 worker then adopts the log (`Wal.adopt`, which is TakeOver), and runs the task again.
 
-Specification: DeadLetter.tla, THE HANDOFF. The queue calls this in `queue/adapter.py`.
+Specification: DeadLetter.tla, THE HANDOFF. The queue calls this in `queue/backend_store.py`.
 """
 
 from __future__ import annotations

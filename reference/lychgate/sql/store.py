@@ -43,7 +43,7 @@ from lychgate.store import (
 
 
 class SqlStore:
-    """`queue/store.py` says what each method does. `clock` is the one that made `publish_at`."""
+    """`lychgate.store` says what each method does. `clock` is the one that made `publish_at`."""
 
     def __init__(
         self,
