@@ -32,7 +32,7 @@ from lychgate_conformance.linux.procfs import libc
 Program = str | Factory | tuple[str, ...]
 """A backend: the name of a Python factory, the factory itself, or the command of an adapter."""
 
-STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
+STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 _DESCRIPTORS_MAX = 1024
 """The limit of most systems, so that a backend that leaks descriptors fails as it would there."""
@@ -44,7 +44,7 @@ _NEW_MOUNTS, _BIND, _ALL_PRIVATE = 0x20000, 0x1000, 0x44000
 
 @contextmanager
 def stop_signals_blocked() -> Iterator[None]:
-    """Delay SIGINT and SIGTERM during a fork. The child unblocks them once it has its own handlers.
+    """Delay the stop signals during a fork. The child unblocks them once it has its own handlers.
 
     Python runs hooks around a fork, and ignores an exception that a signal handler raises in them.
     """
