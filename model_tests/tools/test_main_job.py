@@ -127,7 +127,7 @@ def test_a_summary_counts_only_what_went_as_expected() -> None:
     said = main_job.summarise({"models": [walked, sampled], "not_walked": {}})
     assert "all 90 edges of M, and on 30 of the 1,000 edges of N" in said
     failed = {"models": [walked, sampled | {"failure": "live differs"}], "not_walked": {}}
-    assert "differs from N" in main_job.summarise(failed)
+    assert "differs from N: live differs" in main_job.summarise(failed)
 
 
 @pytest.mark.parametrize("everything", [[], ["--all"]])

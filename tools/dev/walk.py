@@ -64,8 +64,9 @@ def run(args: argparse.Namespace) -> int:
 def summary(report: dict[str, Any]) -> str:
     """Say in one clause on which edges the engine has matched the specification."""
     rows = report["models"]
-    if failed := [row["model"] for row in rows if row["failure"]]:
-        return f"the engine differs from {', '.join(failed)}"
+    if failed := [row for row in rows if row["failure"]]:
+        first_line = failed[0]["failure"].splitlines()[0]
+        return f"the engine differs from {', '.join(row['model'] for row in failed)}: {first_line}"
     shares = []
     if walked := [row for row in rows if not row["examples"]]:
         graphs = walked[0]["model"] if len(walked) == 1 else counted(len(walked), "model")

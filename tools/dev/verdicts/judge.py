@@ -69,6 +69,13 @@ class Reports(NamedTuple):
 
 _NO_REPORT = Verdict([Finding(Status.NOT_CHECKED, "This run has no report of this check.")])
 
+# The step at which the machine notices a bug may belong to another protocol than the bug.
+WHY_ALL_FAIL = (
+    "The code differs from the specification. The machine runs all five protocols together, so it "
+    "cannot tell which of them has the bug."
+)
+MACHINE_FAILED = Verdict([Finding(Status.FAILED, WHY_ALL_FAIL)])
+
 
 def rows(reports: Reports) -> list[Row]:
     """Return a row for each protocol."""
@@ -151,12 +158,7 @@ def _model(name: str, result: Report | None) -> Finding:
 def _machine(protocol: Protocol, report: Report) -> Verdict:
     """Return the Hypothesis machine's verdict, from the edges it took of a protocol's actions."""
     if any(row["failure"] for row in report["models"]):
-        # The step at which the machine notices a bug may belong to another protocol than the bug.
-        sentence = (
-            "The code differs from the specification. The machine runs all five protocols "
-            "together, so it cannot tell which of them has the bug."
-        )
-        return Verdict([Finding(Status.FAILED, sentence)])
+        return MACHINE_FAILED
     rows = report["models"]
     actions = protocol.actions
     findings, untried, total = [], list(actions), 0
