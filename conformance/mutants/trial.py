@@ -2,6 +2,7 @@
 
 The note `suite` of a mutant names a kind of interruption, a scenario and an effect. That part of
 the default run must report this effect on the mutant, and must pass on its backend without the bug.
+A note lists several scenarios if the sample of any single one may miss the bug.
 """
 
 from __future__ import annotations
