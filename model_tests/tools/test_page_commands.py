@@ -43,7 +43,9 @@ def test_bad_input_gets_one_line_that_says_what_to_do(
 def test_a_lesson_fits_a_narrow_terminal_that_knows_only_ascii() -> None:
     env = {**os.environ, "COLUMNS": "40", "NO_COLOR": "1", "LC_ALL": "C", "PYTHONUTF8": "0"}
     env |= {"PYTHONIOENCODING": "ascii", "PYTHONCOERCECLOCALE": "0"}
-    command = [sys.executable, "-m", "lychgate_tools.cli", "explain", LESSON]
+    # In this locale, the module `site` cannot find a checkout whose path is not ASCII.
+    env["PYTHONPATH"] = os.pathsep.join(sys.path)
+    command = [sys.executable, "-S", "-m", "lychgate_tools.cli", "explain", LESSON]
     text = subprocess.run(command, capture_output=True, env=env, check=True).stdout.decode("ascii")
     assert "\x1b" not in text and "X the old version" in text
     prose = [line for line in text.splitlines() if not line.startswith("  lychgate ")]

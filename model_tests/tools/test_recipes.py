@@ -79,13 +79,13 @@ def test_a_periodic_job_does_not_multiply(shop: Shop) -> None:
 def test_the_unit_of_systemd(shop: Shop) -> None:
     """systemd accepts the unit file, and its command exits cleanly on SIGTERM (U9)."""
     (name,) = (name for name in FILES if name.endswith(".service"))
-    text = FILES[name].replace("/srv/shop/.venv/bin/python", sys.executable)
+    text = FILES[name].replace("/srv/shop/.venv/bin/python", shlex.quote(sys.executable))
     unit = shop.path / Path(name).name
     unit.write_text(text.replace("/srv/shop", str(shop.path)))
     if verify := shutil.which("systemd-analyze"):
         done = subprocess.run([verify, "verify", str(unit)], capture_output=True, text=True)
         assert unit.name not in done.stderr, done.stderr
-    found = re.search(r"(?m)^ExecStart=\S+ (.*)$", text)
+    found = re.search(r"(?m)^ExecStart=\S+ (.*)$", FILES[name])
     assert found is not None
     shop.start("-X", "faulthandler", *shlex.split(found[1]))
     time.sleep(0.1)
