@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shlex
 import sys
 import tempfile
 from pathlib import Path
@@ -41,7 +42,7 @@ def place(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 def _crash(place: Path, program: str, checker: str, *options: str) -> list[str]:
     (place / "program.py").write_text(program)
     (place / "checker.py").write_text(checker)
-    check = f"{sys.executable} -S ../checker.py"
+    check = shlex.join([sys.executable, "-S", "../checker.py"])
     return ["crash", *options, "--check", check, "--", sys.executable, "-S", "../program.py"]
 
 

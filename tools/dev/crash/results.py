@@ -98,7 +98,8 @@ def _repeat(row: ProgramRow, place: Path, packages: Path) -> tuple[str, str]:
         return "NOT MEASURED", f"{shlex.join(error.cmd)} failed: {error.stderr.strip()[-300:]}"
     command = [sys.executable, "-m", "lychgate_tools.cli", "crash", "--json", *row.options]
     if row.check:
-        command += ["--stays", "--check", f"python3 {HERE / 'programs.py'} {row.check}"]
+        checker = shlex.join(["python3", str(HERE / "programs.py")])
+        command += ["--stays", "--check", f"{checker} {row.check}"]
     command += ["--keep", str(place / "kept"), "--", "sh", "-c", row.run]
     process = subprocess.run(command, cwd=files, env=env, capture_output=True, text=True)
     if not process.stdout:
