@@ -6,7 +6,6 @@ Shell scripts stand in for Python, so that the tests install nothing and need no
 from __future__ import annotations
 
 import os
-import re
 import shutil
 import subprocess
 import sys
@@ -221,7 +220,8 @@ def _test(place: Path, words: list[str], **variables: str) -> tuple[int, list[st
     env = {"PATH": str(place.parent / "bin"), "HOME": str(place.parent), **variables}
     done = subprocess.run(["bash", str(place / "test"), *words], env=env, capture_output=True)
     calls = (place.parent / "calls").read_text().splitlines()
-    return done.returncode, [re.sub(r".*skips-\d+ ", "", it) for it in calls if "-m pytest" in it]
+    start = "-m pytest -rfE "
+    return done.returncode, [call.removeprefix(start) for call in calls if call.startswith(start)]
 
 
 @pytest.mark.parametrize(
