@@ -51,6 +51,11 @@ class Target:
     """The directory below which the stores are created. By default they are in memory."""
     named_by: tuple[str, ...] = ()
     """The arguments that name the backend on a command line, if `program` does not give them."""
+    preload: bool = False
+    """Whether to import a Python backend once, before its workers are forked, and not in each.
+
+    The import must then create nothing that workers cannot share, such as a connection or an id.
+    """
 
     @property
     def arguments(self) -> tuple[str, ...]:
@@ -87,6 +92,10 @@ class BackendUnderTest:
         self._unreaped: deque[Worker] = deque()
         if isinstance(target.program, str):
             place_of(target.program)
+        if target.preload:
+            if isinstance(target.program, tuple):
+                raise UsageError("only a Python backend can be preloaded, and not a command")
+            self._program = resolve(target.program)
         for name in () if isinstance(target.program, tuple) else _PRELOADED:
             import_module(name)
         worker = self.worker()
