@@ -326,7 +326,9 @@ class Delivery:
 
     # --- the operations -------------------------------------------------------------------------
 
-    def request(self, operation: Operation, options: Json, history: Sequence[Call]) -> Json:
+    def request(
+        self, operation: Operation, options: Json, history: Sequence[Call], earlier_calls: int = 0
+    ) -> Json:
         """Return the request for an operation. Raise ValueError if there is no such operation."""
         defaults: Json
         match operation.verb:
@@ -353,7 +355,8 @@ class Delivery:
                     "delay_ms": operation.size,
                 }
             case "quarantine":
-                reason = f"é\n{len(history)}{'x' * operation.size}"  # No two reasons are the same.
+                number = earlier_calls + len(history)  # No two reasons are the same.
+                reason = f"é\n{number}{'x' * operation.size}"
                 defaults = {"do": "quarantine", **_claim_of(operation, history), "reason": reason}
             case "wait":
                 defaults = {"do": "clock", "now_ms": _now_ms(history) + operation.size}
