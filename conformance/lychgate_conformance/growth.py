@@ -110,26 +110,53 @@ def is_within(name: str, selection: str) -> bool:
     return all(part == selected for part, selected in pairs)
 
 
-def grow(backend: BackendUnderTest, selection: str, samples: int) -> tuple[Growth, list[Finding]]:
-    """Run the workloads. Return their rare calls, and what has gone wrong without any fault."""
+class WorkloadResult(NamedTuple):
+    """What one workload has shown."""
+
+    rare_calls: list[RareCall]
+    end: Step | None
+    """The last call, or None if the backend could not run the workload."""
+    methods: frozenset[str]
+    """The methods that have returned."""
+
+
+def grow(
+    backend: BackendUnderTest, name: str, samples: int
+) -> tuple[WorkloadResult, list[Finding]]:
+    """Run a workload. Return its rare calls, and what has gone wrong without any fault."""
+    workload = backend.model.workloads[name]
+    run, steps = _run_workload(backend, name, workload, samples * _WORKLOAD_COST_MAX)
+
+    findings = []
+    if violation := violation_of(backend, run, new_store(backend)):
+        findings.append(finding_of(run, violation, Kind.CALLS, f"{GROWTH}-{name}"))
+
+    end = steps[-1] if steps else None
+    methods = frozenset(call.method for call in run.history if call.returned)
+    return WorkloadResult(list(_rare_calls(workload, steps)), end, methods), findings
+
+
+def summarize(
+    backend: BackendUnderTest, results: Sequence[WorkloadResult], selection: str, samples: int
+) -> Growth:
+    """Take a sample of the selected rare calls of all workloads, and check that each repeats."""
     candidates: list[RareCall] = []
-    ends, findings, methods = [], [], frozenset[str]()
-    for name, workload in backend.model.workloads.items():
-        if not is_within(f"{GROWTH}-{name}", selection):
-            continue
-        run, steps = _run_workload(backend, name, workload, samples * _WORKLOAD_COST_MAX)
-        if violation := violation_of(backend, run, new_store(backend)):
-            findings.append(finding_of(run, violation, Kind.CALLS, f"{GROWTH}-{name}"))
-        candidates += _rare_calls(workload, steps)
-        ends += steps[-1:]
-        methods |= {call.method for call in run.history if call.returned}
+    ends = []
+    methods = frozenset[str]()
+    for result in results:
+        candidates += result.rare_calls
+        methods |= result.methods
+        if result.end is not None:
+            ends.append(result.end)
+
     chosen = _sample([rare for rare in candidates if is_within(rare.name, selection)], samples)
     rare_calls = tuple(
         replace(rare, is_repeatable=_happens_again(backend, rare)) for rare in chosen
     )
+
     left_out = {(rare.step.method, rare.step.shape) for rare in candidates}
     left_out -= {(rare.step.method, rare.step.shape) for rare in chosen}
-    return Growth(rare_calls, len(left_out), tuple(ends), methods), findings
+    return Growth(rare_calls, len(left_out), tuple(ends), methods)
 
 
 def _run_workload(

@@ -87,6 +87,8 @@ class BackendUnderTest:
         """The paths that every new store has, so that nothing in them is random."""
         self.queue: QueueCheck | None = None
         """What `Queue` makes of a task store in Python, once the suite has opened one."""
+        self.calls_made = 0
+        """The number of calls in all runs of this process, which measures their work."""
         self._program = target.program
         self._idle: defaultdict[tuple[bool, int], list[Worker]] = defaultdict(list)
         self._unreaped: deque[Worker] = deque()
@@ -150,6 +152,12 @@ class BackendUnderTest:
                 self.retire(workers.pop())
         while self._unreaped:
             self._unreaped.pop().reap()
+
+    def end_faulted_workers(self) -> None:
+        """End the idle workers that can have had a fault, which may have spoilt their process."""
+        for (with_injector, _), workers in self._idle.items():
+            while with_injector and workers:
+                self.retire(workers.pop())
 
     @contextmanager
     def own_server(self) -> Iterator[None]:

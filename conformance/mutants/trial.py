@@ -58,12 +58,22 @@ def problem(mutant: Mutant) -> str:
     """Try a mutant on its scenario. Return "" if it is caught, or else say what went wrong."""
     catch = catch_of(mutant)
     report = _run(mutant, catch.kind, catch.scenario)
+    if report.findings and not _has_effect(report, catch.effect):
+        # A bug may have several effects, and the order of the faults decides which comes first.
+        report = _run(mutant, catch.kind, catch.scenario, fail_fast=False)
+
     for finding in report.findings:
         if _BROKEN_EDIT.search(finding.text):
             return f"its edit is broken: {finding.text}"
-    if not any(finding.effect == catch.effect for finding in report.findings):
+    if not _has_effect(report, catch.effect):
         return f"the suite must report {catch.effect}, but {_outcome(report)}"
     return _control_problem(mutant.backend, catch.kind, catch.scenario)
+
+
+def _has_effect(report: Report, effect: str) -> bool:
+    """Tell whether any failure has this effect, even one that is grouped under another."""
+    signatures = [signature for finding in report.findings for signature in finding.signatures]
+    return any(signature.effect == effect for signature in signatures)
 
 
 @functools.cache
@@ -82,8 +92,8 @@ def search(mutant: Mutant) -> Catch | None:
     return next((Catch(finding.kind, finding.name, finding.effect) for finding in findings), None)
 
 
-def _run(mutant: Mutant, kind: str = "", scenario: str = "") -> Report:
-    options = Options(fail_fast=True, jobs=1, shrinks=False)
+def _run(mutant: Mutant, kind: str = "", scenario: str = "", fail_fast: bool = True) -> Report:
+    options = Options(fail_fast=fail_fast, jobs=1, shrinks=False)
     if kind:
         options = replace(options, kinds=(kind,), scenario=scenario)
     with mutant.running() as backend:

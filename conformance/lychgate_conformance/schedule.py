@@ -1,0 +1,146 @@
+"""The order of a run, which goes broad before deep, so that the first finding comes soon.
+
+One rule picks the next step: *what has been explored least goes first*. That is the step of the
+lowest `Depth`, and among those, of the group and then the sweep that has made the fewest calls.
+A group is a kind of fault, or the search for compactions. So a long step delays the next one of
+its own group, while the other groups catch up.
+
+Work is counted in calls of the backend, and not in seconds, so that the order of a run with one job
+does not depend on the speed of the machine.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection, Iterable
+from contextlib import closing
+from dataclasses import replace
+from functools import partial
+from statistics import fmean
+
+from lychgate_conformance.errors import SuiteError
+from lychgate_conformance.explore import Depth, SweepResult, begin, explore
+from lychgate_conformance.finding import Finding, Kind, have_one_cause
+from lychgate_conformance.options import Options
+from lychgate_conformance.plan import (
+    GrowthSearch,
+    Sweep,
+    growth_sweeps,
+    has_middle_part,
+    sweeps,
+)
+from lychgate_conformance.pool import in_processes
+from lychgate_conformance.target import BackendUnderTest
+
+OnProgress = Callable[[int, int, str, float], None]
+"""Gets the numbers of finished and of all steps, the last one's name, and the seconds left."""
+OnFinding = Callable[[Finding], None]
+"""Gets each new finding before it is shrunk."""
+
+
+class Schedule:
+    """The sweeps of a run and their results so far, which outlive an interrupt."""
+
+    def __init__(self, backend: BackendUnderTest, options: Options) -> None:
+        self._backend = backend
+        self._options = options
+        self._results: dict[tuple[Kind, str], SweepResult] = {}
+        self._waiting: list[SweepResult] = []  # The pool takes the next sweep from the front.
+        self._calls_of_group: Counter[tuple[Depth, str]] = Counter()
+        self._new_failures: list[Finding] = []
+        self._add(sweeps(backend, options))
+
+    def results(self) -> list[SweepResult]:
+        """Return all results in the order of the plan, so that timing does not change a report."""
+        return list(self._results.values())
+
+    def run(self, on_progress: OnProgress, on_finding: OnFinding) -> None:
+        """Do the sweeps, and those that the search for compactions adds. An error ends the run."""
+        work = partial(explore, self._backend, options=self._options)
+        outcomes = in_processes(work, self._waiting, self._options.jobs, self._backend.end_workers)
+        with closing(outcomes):
+            for before, after, is_final in outcomes:
+                key = before.sweep.kind, before.sweep.name
+                latest = self._results[key]
+                if isinstance(after, SuiteError):
+                    self._results[key] = replace(latest, error=str(after))
+                    return
+
+                self._results[key] = after
+                self._announce(after.failures[len(latest.failures) :], on_finding)
+                if is_final:
+                    self._reschedule(before, after)
+                    self._report_progress(after.sweep, on_progress)
+                    if self._options.fail_fast and self._new_failures:
+                        return
+
+    def _priority(self, result: SweepResult) -> tuple[Depth, int, int]:
+        """Return how far a sweep has been explored. The lowest value goes first."""
+        depth = result.steps[0].depth
+        return depth, self._calls_of_group[depth, _group(result.sweep)], result.calls_made
+
+    def _add(self, new_sweeps: Iterable[Sweep]) -> None:
+        for sweep in new_sweeps:
+            result = begin(self._backend, sweep, self._options)
+            self._results[sweep.kind, sweep.name] = result
+            self._waiting.append(result)
+        self._waiting.sort(key=self._priority)
+
+    def _reschedule(self, before: SweepResult, after: SweepResult) -> None:
+        """Charge a finished step to its group, and let the sweep wait for its next turn."""
+        depth = before.steps[0].depth
+        self._calls_of_group[depth, _group(after.sweep)] += after.calls_made - before.calls_made
+
+        if after.steps:
+            self._waiting.append(after)
+        elif after.growth:
+            self._add(growth_sweeps(self._backend, after.growth, self._options))
+        self._waiting.sort(key=self._priority)
+
+    def _announce(self, failures: list[Finding], on_finding: OnFinding) -> None:
+        """Pass on each failure that is not known, unless an earlier one has the same cause."""
+        for failure in failures:
+            if failure.signature in self._options.known:
+                continue
+            if not any(have_one_cause(failure, earlier) for earlier in self._new_failures):
+                on_finding(failure)
+            self._new_failures.append(failure)
+
+    def _report_progress(self, last: Sweep, on_progress: OnProgress) -> None:
+        results = self.results()
+        taken = sum(result.steps_taken for result in results)
+        left = sum(len(result.steps) for result in results)
+        left_s = seconds_left(results, self._options.jobs)
+        on_progress(taken, taken + left, f"{last.kind} {last.name}", left_s)
+
+
+def _group(sweep: Sweep) -> str:
+    """Name the sweeps that find similar bugs, and therefore share their part of the work."""
+    if isinstance(sweep, GrowthSearch):
+        return sweep.name
+    return sweep.kind
+
+
+def seconds_left(results: Collection[SweepResult], jobs: int) -> float:
+    """Estimate the rest of a run from the speed of each sweep, once any has taken a step.
+
+    A sweep that has not begun gets the mean duration of similar ones, or else the longest mean.
+    """
+    durations: defaultdict[object, list[float]] = defaultdict(list)
+    not_begun: Counter[object] = Counter()
+    total_s = 0.0
+    for result in results:
+        similarity = result.sweep.kind, has_middle_part(result.sweep)
+        if result.steps_taken:
+            left_s = result.seconds / result.steps_taken * len(result.steps)
+            durations[similarity].append(result.seconds + left_s)
+            total_s += left_s
+        else:
+            not_begun[similarity] += 1
+
+    means = {similar: fmean(seconds) for similar, seconds in durations.items()}
+    for similar, count in not_begun.items():
+        total_s += count * means.get(similar, max(means.values()))
+
+    unfinished = sum(bool(result.steps) for result in results)
+    return total_s / max(1, min(jobs, unfinished))
