@@ -139,6 +139,7 @@ def test_a_queue_rejects_a_correct_store_or_runs_each_task_once(
         ({"multi_thread": True, "pending_scope": "all"}, "pending_scope"),
         ({"multi_thread": True, "pending_scope": "claimed"}, "pending_scope"),
         ({"multi_thread": True, "caller_ids": False}, "caller_ids"),
+        ({"multi_thread": True, "caller_ids": False, "held_ids": True}, "caller_ids"),
         ({"multi_thread": True, "passive_reads": False}, "passive_reads"),
     ],
 )

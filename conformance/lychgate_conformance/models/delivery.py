@@ -94,6 +94,9 @@ class Delivery:
 
     # --- the contract ---------------------------------------------------------------------------
 
+    def parts(self, call: Call) -> Sequence[Call]:
+        return [call]
+
     def step(self, state: State, call: Call) -> Iterator[State]:
         """Yield the states to which a call can lead. There are none if its result is wrong."""
         match call.method:
