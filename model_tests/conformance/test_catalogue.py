@@ -99,3 +99,20 @@ def test_an_edit_that_does_not_fit_is_an_error(
     with pytest.raises(LookupError, match=f"the mutant bug no longer fits: .*{reason}"):
         with planted(mutant_of(*lines)):
             pass
+
+
+@pytest.mark.parametrize(
+    ("text", "complaint"),
+    [
+        ("@shop\nbug: Is one.\n  + a", "no line with @"),
+        ("@ shop\nbug Is one.\n  + a", "belongs to no mutant"),
+        ("@ shop\nbug: Is one.\n  + a\n + b", "belongs to no mutant"),
+        ("@ shop\nbug: Is one.\n  + a\n\n  + b", "belongs to no mutant"),
+        ("@ shop\nbug: Is one.\n  suit kill\n  + a", "may begin with 'suit'"),
+        ("@ shop\nbug: Is one.\n  - a\n  in f\n  - b\n  + c", "replaces 'a'"),
+        ("@ shop\nbug: Is one.\n  walk A\n  + a\n  walk B", "two notes"),
+    ],
+)
+def test_no_line_of_a_catalogue_is_skipped(text: str, complaint: str) -> None:
+    with pytest.raises(ValueError, match=complaint):
+        list(read(text))

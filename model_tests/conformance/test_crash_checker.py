@@ -104,6 +104,13 @@ def test_a_checker_in_the_same_directory(place: Path, capfd: pytest.CaptureFixtu
     assert "No damage was found" in capfd.readouterr().out
 
 
+def test_changes_that_are_ignored_are_named(place: Path, capfd: pytest.CaptureFixture[str]) -> None:
+    program = "open('shop.pyc', 'w').write('code')\n" + ADD.format(journal=5)
+    Path("journal").write_text("4")
+    assert main(_crash(place, program, "int(open('journal').read())")) == 0
+    assert "Changes to shop.pyc were ignored" in capfd.readouterr().out
+
+
 def test_a_server_that_the_checker_leaves_behind_is_not_waited_for(place: Path) -> None:
     Path("journal").write_text("old")
     program = [sys.executable, "-S", "-c", ADD.format(journal=5)]

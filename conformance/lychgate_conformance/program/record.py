@@ -47,7 +47,7 @@ BYTES_MAX = 256 * 1024 * 1024
 """The files of a directory may hold this many bytes, because all are read before the run."""
 
 ALWAYS_IGNORED = ("__pycache__", "*.pyc", f"*{SHARED_MEMORY}")
-"""Python and SQLite create these files again when they need them."""
+"""Python and SQLite manage these files, so the program cannot make them safer."""
 
 RETURNED = "returned"
 

@@ -20,7 +20,13 @@ from lychgate_conformance.powercut.models import VERDICT_MODELS
 from lychgate_conformance.powercut.replay import Cut
 from lychgate_conformance.powercut.timeline import Timeline
 from lychgate_conformance.program.checker import moved
-from lychgate_conformance.program.findings import Finding, Outcome, finding_lines, some
+from lychgate_conformance.program.findings import (
+    Finding,
+    Outcome,
+    finding_lines,
+    ignored_changes,
+    some,
+)
 from lychgate_conformance.program.record import ProgramRun, run_function
 from lychgate_conformance.program.with_checker import STATES, changes_that_matter
 from lychgate_conformance.recorder.recording import without_rebuilt
@@ -135,4 +141,6 @@ def crash_states(
         raise NotTested(f"the function changed no file in {run.files}")
     if elsewhere := [path for path in run.recording.elsewhere if not run.is_ignored(path)]:
         _log.warning("the crash states leave out %s, outside %s", some(elsewhere), run.files)
+    if ignored := ignored_changes(run):
+        _log.warning("the crash states ignore the changes to %s", some(ignored))
     return StateDirectories(run, model, after_return, limit)
