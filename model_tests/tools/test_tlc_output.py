@@ -60,6 +60,15 @@ def test_misleading_output_is_not_a_pass(why: str, text: str) -> None:
     assert verdict(text).outcome == "error", why
 
 
+def test_every_warning_is_kept_whole_whatever_the_verdict() -> None:
+    text = "This warning is new." + " It is long." * 50
+    warnings = said(2999, text, 3) * 2
+    passed = verdict(warnings + COMPLETED + STATS)
+    violated = verdict(warnings + INVARIANT + FIRST + LEFT, 12)
+    assert (passed.summary, violated.summary) == ("ok", "violates Low")
+    assert passed.warnings == violated.warnings == (text,)
+
+
 def test_a_violation_with_exit_code_zero_is_an_error() -> None:
     """With -continue, TLC reports violations and still exits with 0, so we trust neither."""
     got = verdict(INVARIANT + FIRST + COMPLETED + STATS, 0)

@@ -228,6 +228,13 @@ def _task(caller: Caller | None, before: State, after: State) -> str:
     return " and ".join(sorted({task for job in jobs for task in job["add"] | job["drop"]}))
 
 
+def _ends_call(caller: Caller, before: State, after: State) -> bool:
+    """Return True if a step kills a worker, or makes a caller give up its job and only unlock."""
+    has_died = bool(before["up"] - after["up"])
+    has_lost_job = before["job"][caller] != after["job"][caller]
+    return has_died or (has_lost_job and list(after["todo"][caller]) == ["Unlock"])
+
+
 class _CorrectDesign:
     """Where each caller would be in the programs of DeadLetter.tla, and what the flag would say."""
 
@@ -253,6 +260,8 @@ class _CorrectDesign:
             del self._todo[caller][0]  # A call ignores this error.
         elif action in _ERRORS:
             self._todo[caller] = ["Unlock"] if _is_in_critical_section(self._todo[caller]) else []
+        elif action not in _DOES and _ends_call(caller, before, after):
+            self._todo[caller] = list(remaining)  # This is a fault that a reader has added.
         elif self._todo[caller][:1] == [before["todo"][caller][0]]:
             self._take(caller, before)
         missing = []
