@@ -129,6 +129,11 @@ class Finding:
     """False if the failure did not happen again when the suite tried to shrink it."""
     command: str = ""
     """The shell command that repeats the failure."""
+    allowed_by: tuple[str, ...] = ()
+    """Declarations such as `pending_scope=all`, each of which would allow the failing call.
+
+    They concern only the capabilities that the backend has left to their defaults.
+    """
 
     @property
     def signature(self) -> Signature:

@@ -129,7 +129,7 @@ def grow(
 
     findings = []
     if violation := violation_of(backend, run, new_store(backend)):
-        findings.append(finding_of(run, violation, Kind.CALLS, f"{GROWTH}-{name}"))
+        findings.append(finding_of(backend, run, violation, Kind.CALLS, f"{GROWTH}-{name}"))
 
     end = steps[-1] if steps else None
     methods = frozenset(call.method for call in run.history if call.returned)

@@ -97,7 +97,7 @@ def try_race(backend: BackendUnderTest, name: str) -> Trial:
     if in_turn.findings:
         return Trial(runner.run, in_turn.findings)
 
-    finding = finding_of(runner.run, violation, Kind.PAUSE, name)
+    finding = finding_of(backend, runner.run, violation, Kind.PAUSE, name)
     cause = Cause(Trigger.RACE, f"Workers 1 to 3 compete at the same moment for {race.state}.")
     return Trial(runner.run, [replace(finding, cause=cause, scenario=None)])
 

@@ -110,6 +110,8 @@ class BackendUnderTest:
             raise AdapterError(f"{target.name} declares a wrong capability: {error}") from None
         on_server = {} if target.server is None else {"uses_path": False}
         self.capabilities = capabilities_of({**declared, **target.capabilities, **on_server})
+        self.declared = frozenset([*declared, *target.capabilities])
+        """The names of the capabilities that were not left to their defaults."""
         self.features = frozenset(worker.hello["features"])
         self.model = model_for(self.capabilities, self.features)
         # Otherwise each worker imports the backend, whose module may have a state of its own.

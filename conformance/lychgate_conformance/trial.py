@@ -10,6 +10,7 @@ from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass, field, replace
 
 from lychgate_conformance.crashes import BadState, Crashes, MissingSyncPattern, violation_of
+from lychgate_conformance.defaults import allowed_by
 from lychgate_conformance.errors import AdapterError
 from lychgate_conformance.finding import Cause, Finding, Kind, Trigger
 from lychgate_conformance.history_text import fault_text, history_lines
@@ -82,7 +83,7 @@ def try_history(
     for weaker in _weaker(backend, scenario):
         if findings := try_history(backend, name, weaker).findings:
             return Trial(run, findings)
-    return Trial(run, [finding_of(run, violation, kind_of(scenario), name)])
+    return Trial(run, [finding_of(backend, run, violation, kind_of(scenario), name)])
 
 
 def _weaker(backend: BackendUnderTest, scenario: Scenario) -> Iterator[Scenario]:
@@ -108,7 +109,9 @@ def _weaker(backend: BackendUnderTest, scenario: Scenario) -> Iterator[Scenario]
         yield Scenario(scenario.before + rest, options=scenario.options)
 
 
-def finding_of(run: Run, violation: Violation, kind: Kind, name: str) -> Finding:
+def finding_of(
+    backend: BackendUnderTest, run: Run, violation: Violation, kind: Kind, name: str
+) -> Finding:
     """Return the finding for a violation. It names the operation that got a fault, if one did."""
     operation, cause = violation.operation, Cause(Trigger.NOTHING)
     if run.injected:
@@ -137,7 +140,15 @@ def finding_of(run: Run, violation: Violation, kind: Kind, name: str) -> Finding
         cause = Cause(Trigger.KILL_BETWEEN_CALLS, "A worker is killed between two calls.")
     history = tuple(history_lines(run, violation.call))
     return Finding(
-        kind, operation, violation.effect, violation.text, cause, name, run.scenario, history
+        kind,
+        operation,
+        violation.effect,
+        violation.text,
+        cause,
+        name,
+        run.scenario,
+        history,
+        allowed_by=allowed_by(backend, run.history, violation.call),
     )
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from lychgate_conformance.capabilities import Capabilities
 from lychgate_conformance.linearizability import Call, Effect, Violation, after_power_cut, judge
-from lychgate_conformance.models.tasks import Tasks
+from lychgate_conformance.models import model_for
 from lychgate_conformance.scenario import parse_operations
 
 FAILED = {"error": {"code": "storage", "message": "EIO", "definite": False}}
@@ -18,7 +18,7 @@ class History:
     """This writes a history of calls that follow each other. A worker is one session."""
 
     def __init__(self, **capabilities: Any) -> None:
-        self.model = Tasks(Capabilities(uses_path=True, **capabilities))
+        self.model = model_for(Capabilities(uses_path=True, **capabilities), ())
         self.calls: list[Call] = []
         self.start = frozenset([self.model.empty])
 
@@ -170,3 +170,25 @@ def test_only_a_strict_store_must_make_a_repeated_removal_durable(
     history.add("done:a", reply=FAILED, is_faulted=True)
     history.add("done:a")
     assert history.ids_after_power_cut() == left
+
+
+@pytest.mark.parametrize(("removes", "effect"), [(True, None), (False, Effect.DUPLICATED)])
+def test_other_calls_may_come_between_the_claims_of_a_batch(
+    removes: bool, effect: Effect | None
+) -> None:
+    """If `a` is removed, there is no moment at which the store has both tasks of the batch."""
+    history = History(pending_scope="claimed")
+    history.add("open")
+    history.add("2/open")
+    batch = [history.add("task:a", "a")]
+    history.add("pending", batch)
+    claim = history.calls[-1]
+
+    if removes:
+        history.add("2/done:a")
+    else:
+        history.add("2/pending", list(batch))
+    batch.append(history.add("2/task:b", "b"))
+    claim.overlaps, claim.ended = True, history.calls[-1].ended + 1
+
+    assert history.effect() is effect

@@ -1,0 +1,115 @@
+"""The contract fits queues that we did not design, and still finds their bugs."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from conformance import job_table
+from conformance.small_stores import Folder
+from lychgate_conformance import Effect, Options, Report, Target, run
+from lychgate_conformance.report.text import finding_text
+from mutants.stores.unusual import OwnIds
+
+
+def report_on(store: Any, scenario: str, kind: str = "calls") -> Report:
+    options = Options(kinds=(kind,), scenario=scenario, shrinks=False, fail_fast=True, jobs=1)
+    return run(Target(store), options)
+
+
+@pytest.mark.parametrize("store", [job_table.JobTable, job_table.Renewing])
+@pytest.mark.parametrize(
+    "scenario",
+    [
+        "retry,retry-at-once,handoff,release,remove-dead,random-1,random-claims-1",
+        # A worker wakes up before or after another one has taken its task.
+        "task:a pending wait*2 2/tick 2/wait 2/tick tick 2/pending",
+        "task:a pending wait*2 2/pending 2/exit wait*2 tick wait tick 3/pending",
+    ],
+)
+def test_a_correct_table_of_jobs_passes(store: Any, scenario: str) -> None:
+    report = report_on(store, scenario)
+    assert (report.findings, report.exit_code) == ((), 0)
+
+
+@pytest.mark.parametrize(
+    ("store", "kind", "scenario", "effect"),
+    [
+        (job_table.RetryKeepsItsClaim, "calls", "retry-at-once", Effect.LOST),
+        (job_table.RetryWithoutDelay, "calls", "retry", Effect.WRONG_RESULT),
+        pytest.param(
+            job_table.HandoffInTwoSteps, "kill", "handoff", Effect.LOST, marks=pytest.mark.slow
+        ),
+    ],
+)
+def test_a_bug_in_a_retry_or_the_handoff_is_found(
+    store: Any, kind: str, scenario: str, effect: Effect
+) -> None:
+    [finding] = report_on(store, scenario, kind).findings
+    assert (finding.effect, finding.allowed_by) == (effect, ())
+
+
+class DropsRetries(Folder):
+    capabilities = {**Folder.capabilities, "caller_ids": False, "held_ids": True}
+
+    def add_task(self, task: Any, publish_at: float | None, task_id: str | None) -> str:
+        return task_id or super().add_task(task, publish_at, None)
+
+
+def test_a_store_that_does_not_claim_gets_retries_only_if_it_declares_them() -> None:
+    [finding] = report_on(DropsRetries, "add-task-again").findings
+    assert finding.effect is Effect.CHANGED
+
+    report = report_on(without(DropsRetries, "held_ids"), "add-task-again")
+    assert (report.findings, report.not_judged) == ((), ("retries (declare held_ids)",))
+
+
+def without(store: Any, *names: str) -> type:
+    """Return the store as if its author had not declared these capabilities."""
+    declared = {name: value for name, value in store.capabilities.items() if name not in names}
+    return type(store.__name__, (store,), {"capabilities": declared})
+
+
+class Limited(Folder):
+    """A store that serves one process, has only floating-point numbers, and fails on NUL."""
+
+    def __init__(self, path: str, prefix: str, fsync_frequency: float) -> None:
+        super().__init__(path, prefix, fsync_frequency)
+        (self.folder / "lock").touch(exist_ok=False)
+
+    def add_task(self, task: Any, publish_at: float | None, task_id: str | None) -> str:
+        if task_id and "\0" in task_id:
+            raise RuntimeError("invalid byte")
+        return super().add_task(float(task) if isinstance(task, int) else task, publish_at, task_id)
+
+    def close(self) -> None:
+        (self.folder / "lock").unlink()
+
+
+@pytest.mark.parametrize(
+    ("store", "scenario", "declaration"),
+    [
+        (without(Folder, "multi_process"), "task:a 2/pending", "pending_scope=all"),
+        (OwnIds, "task:a", "caller_ids=no"),
+        (job_table.JobTable, "release", "close_frees=no"),
+        (job_table.JobTable, "task:a pending wait tick wait 2/pending", "heartbeats=no"),
+        (job_table.JobTable, "task:a task:b pending dead:b dead:a", "list_order=any"),
+        (Limited, "open 2/open", "multi_process=no"),
+        (Limited, "task:nul", "any_text=no"),
+        (Limited, f"task:a,task={2**80 + 1}", "exact_numbers=no"),
+    ],
+)
+def test_a_finding_names_the_default_that_causes_it(
+    store: Any, scenario: str, declaration: str
+) -> None:
+    name, _ = declaration.split("=")
+    [finding] = report_on(without(store, name), scenario).findings
+    assert finding.allowed_by == (declaration,)
+    assert declaration in finding_text(finding)
+
+
+def test_a_finding_does_not_question_what_was_declared() -> None:
+    target = Target(job_table.JobTable, {"close_frees": True})
+    [finding] = run(target, Options(kinds=("calls",), scenario="release", shrinks=False)).findings
+    assert finding.allowed_by == ()
