@@ -1,0 +1,46 @@
+"""A race says what it could not test, and is blamed only for what needs calls at the same moment.
+
+The mutants `*-in-one-statement` of `claims.txt` show that the races find bugs.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+
+import pytest
+
+from lychgate_conformance import Kind, Options, Target, run
+from lychgate_conformance.mutants import catalogue
+from lychgate_conformance.report.text import as_text
+from lychgate_tools.sql_server import missing_server, server_for
+
+BACKEND = "examples.postgres_claims:PostgresClaims"
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(scope="module", autouse=True)
+def server() -> Iterator[None]:
+    if why := missing_server(BACKEND):
+        pytest.skip(why)
+    with server_for(BACKEND):
+        yield
+
+
+@pytest.mark.skipif(not hasattr(os, "sched_setaffinity"), reason="only Linux can pin a process")
+def test_on_one_processor_a_race_is_not_tested() -> None:
+    allowed = os.sched_getaffinity(0)
+    os.sched_setaffinity(0, [min(allowed)])
+    try:
+        report = run(Target(BACKEND, preload=True), Options(scenario="race-new"))
+    finally:
+        os.sched_setaffinity(0, allowed)
+    assert report.exit_code == 2
+    assert "races within a statement were not tested" in as_text(report)
+
+
+def test_a_bug_that_shows_in_turn_is_not_called_a_race() -> None:
+    with catalogue()["close-keeps-claims"].running() as program:
+        report = run(Target(program), Options(scenario="race-released", shrinks=False))
+    assert [finding.kind for finding in report.findings] == [Kind.CALLS]
