@@ -33,7 +33,7 @@ NumberedCalls = Mapping[int, SystemCall]
 
 _BETWEEN_CALLS: Faults = ()
 """The kill after the last reply, which needs no fault because it interrupts no system call."""
-_FIRST_FAULTS = 3
+FIRST_FAULTS = 3
 """Each scenario gets this many faults of each kind before any scenario gets the rest."""
 _SAMPLE_GROWTH_MAX = 3
 """A sample grows at most by this factor, because a store may use any number of files."""
@@ -149,7 +149,7 @@ def sample(backend: BackendUnderTest, sweep: ScenarioSweep, run: Run, options: O
         if sweep.growth_cost:
             chosen = _affordable(sweep, calls, candidates, chosen, options.samples)
 
-        room = _FIRST_FAULTS - len(first)
+        room = FIRST_FAULTS - len(first)
         first += [_variant(run.scenario, candidates[index]) for index in chosen[:room]]
         rest += [_variant(run.scenario, candidates[index]) for index in sorted(chosen[room:])]
     return Sample(first, rest, possible)

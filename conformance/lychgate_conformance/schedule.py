@@ -1,9 +1,9 @@
 """The order of a run, which goes broad before deep, so that the first finding comes soon.
 
 One rule picks the next step: *what has been explored least goes first*. That is the step of the
-lowest `Depth`, and among those, of the group and then the sweep that has made the fewest calls.
-A group is a kind of fault, or the search for compactions. So a long step delays the next one of
-its own group, while the other groups catch up.
+lowest `Depth`, and among those, of the group that has made the fewest calls and of its sweep that
+has had the fewest turns. A group is a kind of fault, the races, or the search for compactions. So a
+long step delays the next one of its own group, while the other groups catch up.
 
 Work is counted in calls of the backend, and not in seconds, so that the order of a run with one job
 does not depend on the speed of the machine.
@@ -20,10 +20,12 @@ from statistics import fmean
 
 from lychgate_conformance.errors import SuiteError
 from lychgate_conformance.explore import Depth, SweepResult, begin, explore
+from lychgate_conformance.faults import FIRST_FAULTS
 from lychgate_conformance.finding import Finding, Kind, have_one_cause
 from lychgate_conformance.options import Options
 from lychgate_conformance.plan import (
     GrowthSearch,
+    RaceSweep,
     Sweep,
     growth_sweeps,
     has_middle_part,
@@ -37,6 +39,9 @@ OnProgress = Callable[[int, int, str, float], None]
 OnFinding = Callable[[Finding], None]
 """Gets each new finding before it is shrunk."""
 
+_STEPS_OF_A_TURN = 1 + FIRST_FAULTS
+"""The first turn of a sweep lists the system calls of its scenario, and tries its first faults."""
+
 
 class Schedule:
     """The sweeps of a run and their results so far, which outlive an interrupt."""
@@ -45,6 +50,7 @@ class Schedule:
         self._backend = backend
         self._options = options
         self._results: dict[tuple[Kind, str], SweepResult] = {}
+        self._place_in_plan: dict[tuple[Kind, str], int] = {}
         self._waiting: list[SweepResult] = []  # The pool takes the next sweep from the front.
         self._calls_of_group: Counter[tuple[Depth, str]] = Counter()
         self._new_failures: list[Finding] = []
@@ -74,15 +80,20 @@ class Schedule:
                     if self._options.fail_fast and self._new_failures:
                         return
 
-    def _priority(self, result: SweepResult) -> tuple[Depth, int, int]:
+    def _priority(self, result: SweepResult) -> tuple[Depth, int, int, int]:
         """Return how far a sweep has been explored. The lowest value goes first."""
         depth = result.steps[0].depth
-        return depth, self._calls_of_group[depth, _group(result.sweep)], result.calls_made
+        calls_of_group = self._calls_of_group[depth, _group(result.sweep)]
+        turns = result.steps_taken // _STEPS_OF_A_TURN
+        # A model lists first the scenarios that find most bugs.
+        place = self._place_in_plan[result.sweep.kind, result.sweep.name]
+        return depth, calls_of_group, turns, place
 
     def _add(self, new_sweeps: Iterable[Sweep]) -> None:
         for sweep in new_sweeps:
             result = begin(self._backend, sweep, self._options)
             self._results[sweep.kind, sweep.name] = result
+            self._place_in_plan[sweep.kind, sweep.name] = len(self._results)
             self._waiting.append(result)
         self._waiting.sort(key=self._priority)
 
@@ -118,6 +129,8 @@ def _group(sweep: Sweep) -> str:
     """Name the sweeps that find similar bugs, and therefore share their part of the work."""
     if isinstance(sweep, GrowthSearch):
         return sweep.name
+    if isinstance(sweep, RaceSweep):
+        return "races"
     return sweep.kind
 
 
