@@ -40,6 +40,7 @@ def assert_passed(report: Report) -> None:
         ("mutants.stores.remote:RemoteStore", "task:a,task=opaque task:b"),
         ("mutants.stores.log_queue:LogQueue", "claim-and-ack"),
         ("examples.sqlite_queue:SqliteQueue", "random-3"),
+        ("examples.sqlite_queue:SqliteQueue", "put:a claim quarantine*5000"),
     ],
 )
 def test_a_correct_store_passes(store: str, scenario: str) -> None:

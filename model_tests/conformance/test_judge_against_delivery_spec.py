@@ -1,4 +1,4 @@
-"""Hold the suite's model of a delivery queue to TLC's state graph of DeliverySpec.tla.
+"""Hold the suite's model of a delivery queue to TLC's state graph of DeliveryContract.tla.
 
 The test follows every edge of the graph in the judge. In each state it offers the judge every call
 with every result, and the judge must accept those for which the graph has an edge, and no others.
@@ -10,6 +10,8 @@ from __future__ import annotations
 import itertools
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator
+from functools import cache
+from pathlib import Path
 from typing import Any, NamedTuple
 
 import pytest
@@ -21,23 +23,22 @@ from lychgate_conformance.models.delivery import Delivery
 from lychgate_conformance.scenario import Json, Operation
 from lychgate_tools.tlc.values import parse
 
-WITH_LOOK = r"""---- MODULE WithLook ----
-EXTENDS DeliverySpec
-Look(available) == available = {s \in Items : Available(s)} /\ UNCHANGED vars
-NextOrLook == Next \/ \E available \in SUBSET Items : Look(available)
-====
-"""
-"""This module adds an edge to each state that says which items are available there."""
+CONTRACT = Path(__file__).with_name("DeliveryContract.tla").read_text("utf-8")
 
 END = ("Consumers", "Items", "1..AttemptMax", "BOOLEAN")
 SIGNATURES = {
-    **dict.fromkeys(("Enqueue", "Fail", "Reopen", "Tick"), ()),
-    **{"Jump": ("0..Latest",), "Claim": ("Consumers", "Items"), "Look": ("SUBSET Items",)},
-    **{"Ack": END, "Retry": END, "Quarantine": (*END, "Reasons")},
+    **dict.fromkeys(("DoEnqueue", "DoTick", "Expire", "ClaimNothing"), ()),
+    **dict.fromkeys(("DoAck", "DoRetry", "Refuse"), END),
+    "DoQuarantine": (*END, "Reasons"),
+    "DoJump": ("0..Latest",),
+    "DoClaim": ("Consumers", "Items"),
+    "Look": ("SUBSET Items",),
 }
 REFUSALS = ("ALREADY_DONE", "CLAIM_LOST", "NOT_CLAIMED", "NOT_FOUND")
 STRICT = Delivery(Capabilities(profile="delivery", bounded_leases=True), ["clock"])
 LENIENT = Delivery(Capabilities(profile="delivery", claim_order="any"), ["clock"])
+
+parsed = cache(parse)
 
 
 class Bounds(NamedTuple):
@@ -61,11 +62,11 @@ class Specification:
 
     def __init__(self, bounds: Bounds) -> None:
         self.bounds, self.numbers = bounds, range(1, bounds.items + 1)
-        config = f"""INIT Init  NEXT NextOrLook
+        config = f"""INIT ContractInit  NEXT ContractNext
             CONSTANTS Items = {set(self.numbers)}  Consumers = {{"c"}}  Reasons = {{"r"}}
             Lease = {bounds.lease}  Delay = {bounds.delay}  Latest = {bounds.latest}
-            AttemptMax = {bounds.attempts}  JumpMax = 1"""
-        self.graph = graph.load("WithLook", config, SIGNATURES, root_text=WITH_LOOK)
+            AttemptMax = {bounds.attempts}  JumpMax = 1  Choice <- WiderChoice"""
+        self.graph = graph.load("DeliveryContract", config, SIGNATURES, root_text=CONTRACT)
 
     def value(self, state: int, variable: str) -> Any:
         return self.graph.value(state, variable)
@@ -75,12 +76,13 @@ class Specification:
         found: dict[str, dict[Any, int]] = defaultdict(dict)
         for label, target in self.graph.edges[state]:
             action, _, arguments = label.partition(" ")
-            found[action][parse(arguments)] = target
+            found[action.removeprefix("Do")][parsed(arguments)] = target
         return found
 
-    def available(self, state: int) -> Any:
-        [(available,)] = self.edges(state)["Look"]
-        return set(available)
+    def listings(self, state: int) -> list[Json]:
+        """Return each result that `items` may have."""
+        looks = self.edges(state)["Look"]
+        return [self.listing(state, set(available)) for (available,) in looks]
 
     def listing(self, state: int, available: Collection[int]) -> Json:
         """Return the result of `items`, as if exactly these items were available."""
@@ -100,7 +102,7 @@ class Specification:
 
     def offers(self, state: int) -> Iterator[Offer]:
         """Yield the calls that stay within the bounds, each with right and wrong results."""
-        edges, available = self.edges(state), self.available(state)
+        edges = self.edges(state)
         for target in (*edges["Tick"].values(), *edges["Jump"].values()):
             yield Offer({"do": "clock", "now_ms": self.value(target, "now")}, None, target)
         for target in edges["Enqueue"].values():
@@ -109,21 +111,22 @@ class Specification:
             for said in (seq - 1, seq, seq + 1):
                 yield Offer(asked, {"result": "OK", "seq": said}, target if said == seq else None)
             yield Offer(asked, {"result": "FULL"}, None)
-        if edges["Claim"] or not available:  # Otherwise the bound on attempts forbids the claim.
-            yield from self._claims(state, edges["Claim"], available)
+        yield from self._claims(state, edges)
         for seq, receipt in self.value(state, "holds")["c"]:
             yield from self._ends(state, edges, seq, receipt)
-        right = self.listing(state, available)
+        right = self.listings(state)
         for count in range(self.bounds.items + 1):
             for guess in itertools.combinations(self.numbers, count):
                 listed = self.listing(state, guess)
-                yield Offer({"do": "items"}, listed, state if listed == right else None)
+                yield Offer({"do": "items"}, listed, state if listed in right else None)
 
-    def _claims(self, state: int, edges: dict[Any, int], available: Any) -> Iterator[Offer]:
+    def _claims(self, state: int, edges: Any) -> Iterator[Offer]:
         asked = {"do": "claim", "lease_ms": self.bounds.lease}
-        yield Offer(asked, {"result": "EMPTY"}, None if available else state)
+        yield Offer(asked, {"result": "EMPTY"}, edges["ClaimNothing"].get(()))
         for seq in self.numbers:
-            target = edges.get(("c", seq))
+            if self.value(state, "item")[seq - 1]["attempt"] == self.bounds.attempts:
+                continue
+            target = edges["Claim"].get(("c", seq))
             item = self.value(state if target is None else target, "item")[seq - 1]
             said = {"result": "OK", "seq": seq, "payload": payload(seq)}
             said |= {"receipt": item["attempt"], "lease_until_ms": item["until"]}
@@ -146,8 +149,12 @@ class Specification:
                 ({"do": "quarantine", "reason": "r"}, edges["Quarantine"].get((*arguments, "r"))),
             ):
                 yield Offer(asked | claim, {"result": "OK"}, target)
-                # The specification does not say with which word a queue refuses a call.
-                yield Offer(asked | claim, REFUSALS, state if target is None else None)
+
+                # The specification has no result codes, and the design names only this one.
+                is_quarantined = self.value(state, "item")[seq - 1]["st"] == "quarantined"
+                is_repeated = is_quarantined and asked["do"] == "quarantine"
+                code = "ALREADY_DONE" if is_repeated else REFUSALS[state % len(REFUSALS)]
+                yield Offer(asked | claim, {"result": code}, edges["Refuse"].get(arguments))
 
 
 def payload(seq: int) -> Json:
@@ -166,8 +173,7 @@ def after(
 
 
 def judged(model: Delivery, states: linearizability.States, offer: Offer) -> linearizability.States:
-    results = [{"result": it} for it in REFUSALS] if offer.result == REFUSALS else [offer.result]
-    return frozenset().union(*(after(model, states, offer.request, {"ok": it}) for it in results))
+    return after(model, states, offer.request, {"ok": offer.result})
 
 
 def walk(
@@ -211,16 +217,31 @@ def test_the_judge_of_a_strict_queue_accepts_exactly_what_the_specification_allo
 @pytest.mark.slow
 @BOTH
 def test_a_call_without_a_reply_has_its_whole_effect_or_none(bounds: Bounds) -> None:
-    """The specification shows such a call as its change followed by Fail, or as Fail alone."""
+    """A claim may also have ended the expired leases, and got no further."""
     spec = Specification(bounds)
     for state, states, offer in walk(spec, STRICT):
         if offer.target is None or offer.target == state:
             continue
         possible = after(STRICT, states, offer.request, None)
-        assert len(possible) == len(states | judged(STRICT, states, offer)), (states, offer)
-        for outcome in (state, offer.target):
-            listed = spec.listing(outcome, spec.available(outcome))
-            assert after(STRICT, possible, {"do": "items"}, {"ok": listed}), (states, offer)
+        outcomes = {state, offer.target}
+        if offer.request["do"] == "claim":
+            edges = spec.edges(state)
+            outcomes.update(edges["Expire"].values(), edges["Claim"].values())
+
+        # The judge has no bound on attempts, and the specification does not say when claims lapse.
+        distinct = set()
+        for candidate in possible:
+            if all(item.attempts <= bounds.attempts for item in candidate.items):
+                items = [
+                    item._replace(lapsed_ms=item.lapsed_ms is None) for item in candidate.items
+                ]
+                distinct.add(candidate._replace(items=tuple(items)))
+        if offer.request["do"] != "clock":  # A jump to the same time changes only `jumpsLeft`.
+            assert len(distinct) == len(outcomes), (states, offer)
+
+        for outcome in outcomes:
+            for listed in spec.listings(outcome):
+                assert after(STRICT, possible, {"do": "items"}, {"ok": listed}), (states, offer)
 
 
 @pytest.mark.slow

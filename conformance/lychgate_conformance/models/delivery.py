@@ -6,8 +6,9 @@
     wait*500   set the clock 500 ms forward, or backward with rewind*500
     open, close and recover call the methods of these names
 
-The scenarios are in `delivery_scenarios`. The names are those of `DeliverySpec.tla`, and a test
-holds this model to TLC's graph of that module.
+The scenarios are in `delivery_scenarios`. The names are those of `DeliverySpec.tla`, which
+describes our own queue. `DeliveryContract.tla` adds what other queues may do, and a test holds this
+model to TLC's graph of that module.
 
 A queue without the feature `clock` runs on real time. Leases and delays last for hours, so to the
 model its time stands still, and no lease ever ends.
@@ -33,6 +34,9 @@ from lychgate_conformance.scenario import Json, Operation, Operations, Scenario
 _BEGIN_MS = 1_800_000_000_000
 _UNKNOWN = -1
 """The placeholder for a sequence number or a receipt in a reply that nobody has seen."""
+_REASON_BYTES_MAX = 4096
+_TINY_SEGMENT_BYTES = 4096
+_REFUSALS = ("ALREADY_DONE", "CLAIM_LOST", "NOT_CLAIMED", "NOT_FOUND")
 _ITEMS = Records("item", "enqueue", "ack")
 
 
@@ -56,6 +60,12 @@ class Item(NamedTuple):
     """The length of the lease or delay that ends at `until_ms`."""
     receipts: tuple[int | None, ...] = ()
     reason: str | None = None
+    lapsed_ms: int | None = None
+    """The latest time at which a `claim` has found the item's lease expired, and may have ended it.
+
+    The original design ends such a claim only in memory, so a restart brings it back. The queue
+    may therefore honour the claim or not, until the item next changes.
+    """
 
 
 class State(NamedTuple):
@@ -70,6 +80,7 @@ class State(NamedTuple):
     """The session that has the queue open."""
     max_items: float = math.inf
     max_payload_bytes: float = math.inf
+    segment_bytes: float = math.inf
 
 
 class Delivery:
@@ -131,6 +142,7 @@ class Delivery:
                 now_ms=options.get("now_ms", state.now_ms),
                 max_items=options.get("max_items", math.inf),
                 max_payload_bytes=options.get("max_payload_bytes", math.inf),
+                segment_bytes=options.get("segment_bytes", math.inf),
             )
 
     def _enqueue(self, state: State, call: Call) -> Iterator[State]:
@@ -138,10 +150,11 @@ class Delivery:
         payload, is_dense = call.request["payload"]["data"], self.capabilities.dense_numbers
         is_too_large = len(base64.b64decode(payload)) > state.max_payload_bytes
         waiting = sum(item.stage is not Stage.QUARANTINED for item in state.items)
+        # The model does not know how much room an item takes, and tiny files may have none at all.
+        may_take_nothing = state.segment_bytes < _TINY_SEGMENT_BYTES and state.last == 0
         match call.result:
-            case {"result": "TOO_LARGE"} if is_too_large:
+            case {"result": "TOO_LARGE" | "FULL"} if is_too_large or may_take_nothing:
                 yield state
-            # The model does not know how much room an item takes in the files.
             case {"result": "FULL"} if state.items and state.max_items < math.inf:
                 yield state
             case {"result": "OK"} | None if not is_too_large and waiting < state.max_items:
@@ -153,6 +166,10 @@ class Delivery:
 
     def _claim(self, state: State, call: Call) -> Iterator[State]:
         """Yield the states after `claim`, which takes the first available item or is EMPTY."""
+        state = _with_lapsed_claims(state)
+        if not call.returned:
+            yield state
+
         is_empty = call.returned and call.result["result"] == "EMPTY"
         for item in state.items:
             if not is_empty and _may_be_available(item, state.now_ms):
@@ -180,6 +197,7 @@ class Delivery:
             until_ms=until_ms,
             length_ms=length_ms,
             receipts=(*item.receipts, receipt),
+            lapsed_ms=None,
         )
         yield _replaced(state, item, claimed)._replace(last=max(seq, state.last))
 
@@ -188,16 +206,27 @@ class Delivery:
 
         Without `bounded_leases`, a lease may last until its end, however far the clock is set back.
         """
-        is_over = item.until_ms <= now_ms or self.capabilities.bounded_leases
-        return is_over and _may_be_available(item, now_ms)
+        if item.stage is Stage.QUARANTINED or _is_held(item, now_ms):
+            return False
+        if item.length_ms and now_ms == item.until_ms:
+            return False  # A queue may compare the two times with < or with <=.
+
+        # A queue that ends an expired lease may make the item available only from then on.
+        free_ms = max(item.until_ms, item.lapsed_ms or 0)
+        return free_ms <= now_ms or self.capabilities.bounded_leases
 
     def _end_claim(self, state: State, call: Call) -> Iterator[State]:
         """Yield the state after `ack`, `retry` or `quarantine`, if its result is allowed."""
         request = call.request
         item = next((stored for stored in state.items if stored.seq == request["seq"]), None)
         result = call.result["result"] if call.returned else "OK"
-        if result not in self._results(state, item, request):
+        if result == "TOO_LARGE" and call.method == "quarantine":
+            if _cut_reason(state, request["reason"]) != request["reason"]:
+                yield state
             return
+        if result not in self._results(item, request):
+            return
+
         if result != "OK" or item is None:
             yield state
         elif call.method == "ack":
@@ -208,22 +237,29 @@ class Delivery:
                 attempts=item.attempts + (self.capabilities.attempts == "retries"),
                 until_ms=state.now_ms + request["delay_ms"],
                 length_ms=request["delay_ms"],
+                lapsed_ms=None,
             )
             yield _replaced(state, item, pending)
         else:
-            quarantined = item._replace(stage=Stage.QUARANTINED, reason=request["reason"])
+            quarantined = item._replace(
+                stage=Stage.QUARANTINED, reason=request["reason"], lapsed_ms=None
+            )
             yield _replaced(state, item, quarantined)
 
-    def _results(self, state: State, item: Item | None, request: Json) -> tuple[str, ...]:
-        """Return the results that an ack, a retry or a quarantine may have."""
-        receipt = request["receipt"] if self.capabilities.receipts else None
-        if item is None and not self.capabilities.dense_numbers and request["seq"] <= state.last:
-            return "ALREADY_DONE", "NOT_FOUND"  # The queue may have skipped this number.
-        if item is None or item.stage is Stage.QUARANTINED:
-            return ("ALREADY_DONE",) if 0 < request["seq"] <= state.last else ("NOT_FOUND",)
-        if item.stage is Stage.PENDING:
-            return ("NOT_CLAIMED",) if receipt is None else ("NOT_CLAIMED", "CLAIM_LOST")
-        return ("OK",) if receipt in (None, item.receipts[-1]) else ("CLAIM_LOST",)
+    def _results(self, item: Item | None, request: Json) -> tuple[str, ...]:
+        """Return the results that an ack, a retry or a quarantine may have.
+
+        The original design names the result of only one refusal, which is a repeated quarantine.
+        """
+        if item is None or item.stage is Stage.PENDING:
+            return _REFUSALS
+        if self.capabilities.receipts and request["receipt"] not in (None, item.receipts[-1]):
+            return _REFUSALS
+        if item.stage is Stage.QUARANTINED:
+            return ("ALREADY_DONE",) if request["do"] == "quarantine" else _REFUSALS
+        if item.lapsed_ms is not None:
+            return "OK", *_REFUSALS
+        return ("OK",)
 
     def _mismatches(self, state: State, listed: Json) -> Iterator[tuple[Item, Json]]:
         """Yield each item with the entry of a list that describes it wrongly."""
@@ -232,13 +268,19 @@ class Delivery:
                 is_right = shown["state"] == "quarantined"
             elif shown["state"] == "available":
                 is_right = _may_be_available(item, state.now_ms)
+            elif item.lapsed_ms is not None and shown["state"] == "delayed":
+                is_right = not self._must_be_available(item, state.now_ms)
             else:
                 is_right = (
                     shown["state"] == ("leased" if item.stage is Stage.CLAIMED else "delayed")
                     and not self._must_be_available(item, state.now_ms)
                     and (shown["until_ms"] == item.until_ms or not self._has_clock)
                 )
-            has_history = (shown["attempts"], shown["reason"]) == (item.attempts, item.reason)
+
+            reasons = [item.reason]
+            if item.reason is not None:
+                reasons.append(_cut_reason(state, item.reason))
+            has_history = shown["attempts"] == item.attempts and shown["reason"] in reasons
             if not (is_right and has_history and _is_shown(item, shown)):
                 yield item, shown
 
@@ -372,13 +414,37 @@ class Delivery:
         return defaults | operation.values({})
 
 
-def _may_be_available(item: Item, now_ms: int) -> bool:
-    """Tell whether the queue is allowed to offer an item at this time.
+def _is_held(item: Item, now_ms: int) -> bool:
+    """Tell whether the lease or delay of an item holds at this time.
 
-    A lease or delay ends on time, or when the clock is set back by more than its length.
+    It ends on time, or when the clock is set back by more than its length.
     """
-    is_held = item.until_ms - 2 * item.length_ms <= now_ms < item.until_ms
-    return item.stage is not Stage.QUARANTINED and not is_held
+    return item.until_ms - 2 * item.length_ms <= now_ms < item.until_ms
+
+
+def _may_be_available(item: Item, now_ms: int) -> bool:
+    """Tell whether the queue is allowed to offer an item at this time."""
+    if item.stage is Stage.QUARANTINED:
+        return False
+    return item.lapsed_ms is not None or not _is_held(item, now_ms)
+
+
+def _with_lapsed_claims(state: State) -> State:
+    """Return the state in which a `claim` may have ended each lease that has expired."""
+    items = []
+    for item in state.items:
+        if item.stage is Stage.CLAIMED and not _is_held(item, state.now_ms):
+            lapsed_ms = max(state.now_ms, item.lapsed_ms or 0)
+            items.append(item._replace(lapsed_ms=lapsed_ms))
+        else:
+            items.append(item)
+    return state._replace(items=tuple(items))
+
+
+def _cut_reason(state: State, reason: str) -> str:
+    """Return the part of a quarantine's reason for which the queue must have room."""
+    size = int(min(_REASON_BYTES_MAX, state.max_payload_bytes))
+    return reason.encode()[:size].decode(errors="ignore")
 
 
 def _is_shown(item: Item, shown: Json) -> bool:

@@ -1,9 +1,11 @@
 """IoTSharp's DurableDeliveryQueue as its README describes it, as a test subject for the suite.
 
-It counts retries, rejects a long reason, gives no receipts and cannot list its items. None of that
-is a bug. Comments that begin with "Bug" mark the two that its implementation had in December 2026,
-and a third, about a failed fsync, which we have seen only in this copy. The third also leaves zeros
-in the log, so the suite cannot tell it from the second.
+It counts retries, rejects a long reason, gives no receipts, cannot list its items, forgets those
+that were acked, and ends all expired leases at each claim. None of that is a bug.
+
+Comments that begin with "Bug" mark the two that its implementation had in December 2026, and a
+third, about a failed fsync, which we have seen only in this copy. The third also leaves zeros in
+the log, so the suite cannot tell it from the second.
 """
 
 from __future__ import annotations
@@ -230,8 +232,14 @@ class OriginalQueue:
 
     def claim(self, lease_ms: int) -> Result:
         self._check()
+
+        # No record says that a lease has ended, so a restart brings its claim back.
         for seq, item in self._items.items():
-            if item.state != _QUARANTINED and item.until_ms <= self._now():
+            if item.state == _CLAIMED and item.until_ms <= self._now():
+                self._items[seq] = replace(item, state=_WAITING, until_ms=0)
+
+        for seq, item in self._items.items():
+            if item.state == _WAITING and item.until_ms <= self._now():
                 until_ms = self._now() + lease_ms
                 self._append(_event(seq, replace(item, state=_CLAIMED, until_ms=until_ms)))
                 claimed = {"seq": seq, "payload": item.payload, "lease_until_ms": until_ms}
@@ -241,8 +249,10 @@ class OriginalQueue:
     def _finish(self, seq: int, state: int, until_ms: int = 0, reason: bytes = b"") -> Result:
         self._check()
         item = self._items.get(seq)
-        if item is None or item.state == _QUARANTINED:
-            return {"result": "ALREADY_DONE" if 0 < seq <= self._high else "NOT_FOUND"}
+        if item is None:
+            return {"result": "NOT_FOUND"}
+        if item.state == state == _QUARANTINED:
+            return {"result": "ALREADY_DONE"}
         if item.state != _CLAIMED:
             return {"result": "NOT_CLAIMED"}
         retries = item.retries + (state == _WAITING)
