@@ -16,7 +16,7 @@ from lychgate_conformance.powercut.micro_ops import Ack, Change, Scope
 from lychgate_conformance.powercut.models import FILE_SYSTEMS, Model
 from lychgate_conformance.powercut.replay import Cut
 from lychgate_conformance.powercut.timeline import MissingSync, Timeline, sync_for
-from lychgate_conformance.scenario import Operations, Scenario
+from lychgate_conformance.scenario import FILL, Operation, Operations, Scenario
 from lychgate_conformance.target import BackendUnderTest
 from lychgate_conformance.trial import crash_states_max, try_crashes, try_history
 
@@ -82,6 +82,13 @@ def _shrunk(
     attempts_left: int,
 ) -> Evidence:
     """Leave out halves, quarters and so on of each part, as long as the same failure stays."""
+    # A reader would take an unusual argument for a part of the cause.
+    plain = _with_default_arguments(scenario)
+    if attempts_left > 0 and plain != scenario:
+        reproduced = reproduce(plain)
+        if reproduced is not None:
+            scenario, evidence = plain, reproduced
+
     for part in ("after", "before", "during"):
         size = len(getattr(scenario, part))
         while size:
@@ -97,6 +104,20 @@ def _shrunk(
                 end -= size
             size = 0 if size == 1 else (size + 1) // 2
     return evidence
+
+
+def _with_default_arguments(scenario: Scenario) -> Scenario:
+    """Return a scenario whose operations set no field of their requests."""
+
+    def plain(operation: Operation) -> Operation:
+        if operation.verb == FILL:
+            return operation  # Its field selects a part of the workload.
+        return replace(operation, fields=())
+
+    before = tuple(map(plain, scenario.before))
+    during = tuple(map(plain, scenario.during))
+    after = tuple(map(plain, scenario.after))
+    return replace(scenario, before=before, during=during, after=after)
 
 
 def _file_systems(bad: BadState, states_max: int, options: Options) -> tuple[str, ...]:

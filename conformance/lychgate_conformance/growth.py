@@ -258,12 +258,12 @@ def _scenario(
 def _sample(candidates: Sequence[RareCall], samples: int) -> list[RareCall]:
     """Return one call of each shape, and then other cheap calls that discard data.
 
-    Among cheap calls, that of the earlier workload wins, because it has more records to lose.
+    At a similar cost, the call of the earlier workload wins, because it has more records to lose.
     """
     firsts: dict[Shape, RareCall] = {}
     workloads: dict[tuple[str, Shape], str] = {}
     others = []
-    for rare in sorted(candidates, key=lambda rare: max(_CHEAP, rare.step.cost)):
+    for rare in sorted(candidates, key=lambda rare: rare.step.cost // _CHEAP):
         step = rare.step
         workload = workloads.setdefault((step.method, step.shape), step.workload)
         if step.shape not in firsts:

@@ -5,6 +5,7 @@ The mutants of `segments.txt`, and `rotation-deletes-first`, show that it finds 
 
 from __future__ import annotations
 
+import time
 from itertools import islice
 from pathlib import Path
 
@@ -55,6 +56,23 @@ def test_a_compaction_that_does_not_repeat_is_not_tested(tmp_path: Path) -> None
 
     report = run(Target(CompactsOnce), Options(["kill"], "growth-tasks"))
     assert report.exit_code == 2 and "could not interrupt the compaction" in as_text(report)
+
+
+@pytest.mark.slow
+def test_a_store_that_waits_until_no_task_is_due_gets_to_compact() -> None:
+    class Waits(Segments):
+        def compact(self) -> None:
+            due_times = [publish_at or 0 for _, _, publish_at in self.pending_tasks()]
+            if all(due > time.time() for due in due_times):
+                super().compact()
+
+        def tick(self, now: float) -> None:
+            if self.newest - self.first >= SEGMENTS_MAX:
+                self.compact()
+
+    report = run(Target(Waits), Options(["calls"], "growth-tasks"))
+    assert report.exit_code == 0 and report.growth is not None
+    assert any(Action.RENAME in rare.step.actions for rare in report.growth.rare_calls)
 
 
 def test_a_workload_can_be_played_in_parts() -> None:

@@ -13,30 +13,35 @@ from random import Random
 
 from lychgate_conformance.capabilities import Capabilities
 from lychgate_conformance.scenario import Operation, Scenario, Workload, parse_operations, scenario
+from lychgate_conformance.variants import Variants
 
 _HOUR_MS = 3_600_000
 LEASE_MS = 2 * _HOUR_MS
 
+VARIANTS = Variants(f"claim claim,lease_ms={3 * _HOUR_MS} retry retry,delay_ms={_HOUR_MS}")
+
 _USED = "put:a put:b put:c claim"
 _LEFT = "4/put:a*5000 4/put:b 4/claim"
 _SMALL = "max_items=8 max_payload_bytes=60 segment_bytes=400 max_segments=2"
+_AGAIN = "claim retry,delay_ms=0 "
 _NEXT = "put:d recover put:e claim"
 
-SCENARIOS = {
+_SCENARIOS = {
     name: scenario(text)
     for name, text in {
         "first-use": f"| open put:a | {_NEXT}",
         "only-enqueue": "put:a | put:b |",
         "enqueue": f"{_USED} | put:x*5000 | {_NEXT}",
         "claim-and-ack": f"{_USED} | claim ack | {_NEXT}",
-        "retry-and-quarantine": f"{_USED} | retry claim quarantine | {_NEXT}",
+        "retry-and-quarantine": f"{_USED} | retry claim retry claim quarantine | {_NEXT}",
         "open-after-exit": f"{_LEFT} 4/exit | open items | {_NEXT}",
         "open-after-close": f"{_LEFT} 4/close | open ack | {_NEXT}",
         "recover": f"{_USED} | recover | {_NEXT}",
         "close": f"{_USED} | close | 2/put:d 2/close",
-        "compact": f"{_SMALL} put:a*40 put:b*40 claim | {'claim retry ' * 8} ack | {_NEXT}",
+        "compact": f"{_SMALL} put:a*40 put:b*40 claim | {_AGAIN * 8} ack | {_NEXT}",
     }.items()
 }
+SCENARIOS = VARIANTS.in_scenarios(_SCENARIOS)
 OTHERS = (parse_operations("2/put:y 2/close"), parse_operations("3/put:z"))
 
 
@@ -57,10 +62,10 @@ def _deliveries(size: int) -> Iterator[Operation]:
         yield from parse_operations(f"put:i{number}*{size} claim ack")
 
 
-_IN_EVERY_STAGE = "put:a put:b put:c put:d claim quarantine claim claim retry"
+_IN_EVERY_STAGE = "put:a put:b put:c put:d claim quarantine claim claim retry claim retry"
 WORKLOADS: Mapping[str, Workload] = {
     name: Workload(
-        parse_operations(before),
+        VARIANTS.in_turn(parse_operations(before)),
         partial(_deliveries, size),
         parse_operations("put:y exit items put:z"),
         frozenset(("ack",)),

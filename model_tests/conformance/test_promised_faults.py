@@ -1,0 +1,135 @@
+"""The suite injects every fault that the table of kinds in docs/backends.md promises.
+
+Each promise has a mutant. A scenario runs under the kind of the promise and all weaker kinds, and
+the mutant must fail with the promised fault and in no run without it.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+
+from harness.needs import needs_strace
+from lychgate_conformance import Options, Target
+from lychgate_conformance.explore import begin, explore
+from lychgate_conformance.finding import Finding, Kind
+from lychgate_conformance.mutants import catalogue
+from lychgate_conformance.plan import sweeps
+from lychgate_conformance.suite import opened
+
+GUIDE = Path(__file__).parents[2] / "docs" / "backends.md"
+
+
+class Promise(NamedTuple):
+    kind: str
+    words: str
+    """The words with which the guide makes the promise."""
+    mutant: str
+    scenario: str
+    faults: str
+    """The promised fault, in the words of `faults_of`."""
+    combined: str | None = None
+    """A combination of that fault with another one, which may find the mutant too."""
+
+
+APPEND = "dead:a | dead:b | dead:c"
+FIRST_APPEND = "open | dead:a |"
+REMOVE = "dead:a dead:b 2/open | drop:a | 2/dead:c"
+
+PROMISES = [
+    Promise("calls", "awkward values", "normalises-ids", "", ""),
+    Promise("calls", "much data", "hundred-at-most", "", ""),
+    Promise("calls", "restarts", "removals-in-memory", "", ""),
+    Promise("kill", "before each change", "unlink-then-rename", REMOVE, "kill"),
+    Promise("kill", "within a write", "store-no-repair", APPEND, "short write, kill"),
+    Promise("kill", "between calls", "record-not-flushed", FIRST_APPEND, ""),
+    Promise("error", "fails once", "clean-up-hides-the-error", APPEND, "fail", "short write, fail"),
+    Promise("error", "fails for good", "gives-up-silently", APPEND, "break"),
+    Promise(
+        "error",
+        "Reads",
+        "short-read-is-the-end",
+        "dead:a*9000 | dead:b |",
+        "short read",
+        "short read, fail",
+    ),
+    Promise("error", "writes are short", "short-write-begun-anew", APPEND, "short write"),
+    Promise("pause", "goes on", "counts-before-removing", REMOVE, "go", "go, go"),
+    Promise("pause", "dies", "waiter-trusts-the-holder", "| open |", "kill"),
+    Promise(
+        "power-cut",
+        "at every moment",
+        "fsync-after-rename",
+        "dead:a dead:b | drop:a | list",
+        "cut",
+        "fail, cut",
+    ),
+    Promise("power-cut", "after a kill", "trusts-the-renamer", REMOVE, "kill, cut"),
+    Promise("power-cut", "a failed call", "fsync-tried-again", APPEND, "fail, cut"),
+    Promise("power-cut", "during a recovery", "repairs-in-place", APPEND, "cut, cut"),
+    Promise("threads", "Four threads", "one-thread-only", "", ""),
+    Promise("fork", "A parent and its child", "one-process-only", "", ""),
+    Promise("space", "less than half", "never-rotates", "", ""),
+    Promise("files", "begin with its prefix", "prefix-ignored", "", ""),
+    Promise("files", "leaves other files alone", "deletes-other-files", "", ""),
+]
+"""A promise without a scenario needs no injected fault. The note of its mutant names its test."""
+
+WEAKER = {
+    "kill": ["calls"],
+    "error": ["calls", "kill"],
+    "pause": ["calls", "kill"],
+    "power-cut": ["calls", "kill", "error"],
+}
+
+
+def failures(mutant: str, options: Options) -> Iterator[Finding]:
+    """Yield the failures of every run. A report would show only one for each cause."""
+    with catalogue()[mutant].running() as name, opened(Target(name)) as backend:
+        for sweep in sweeps(backend, options):
+            result = begin(backend, sweep, options)
+            while result.steps:
+                result = explore(backend, result, lambda _: None, options)
+                yield from result.failures
+                result.failures.clear()
+            assert not result.not_tested
+
+
+def faults_of(failure: Finding) -> str:
+    """List what has happened within the calls of a failed run, as in `short write, kill`."""
+    assert failure.scenario is not None
+    names = []
+    for fault in failure.scenario.faults:
+        if fault.kind in ("short", "almost"):
+            direction = "read" if "read" in failure.cause.system_call else "write"
+            names.append(f"short {direction}")
+        else:
+            names.append(fault.kind)
+    return ", ".join(names + ["cut"] * failure.crashes)
+
+
+def test_the_promises_are_those_of_the_guide() -> None:
+    table = GUIDE.read_text("utf-8").partition("| kind | what happens |")[2].partition("\n\n")[0]
+    rows = dict(re.findall(r"(?m)^\| `(\S+)` \| (.*?) \|", table))
+    assert rows.keys() == {promise.kind for promise in PROMISES} == set(Kind)
+    for promise in PROMISES:
+        assert promise.words in rows[promise.kind]
+        # With this note, test_mutants.py checks that the default run catches the mutant.
+        assert catalogue()[promise.mutant].notes["suite"].split()[0] == promise.kind
+
+
+@pytest.mark.slow
+@needs_strace
+@pytest.mark.parametrize("promise", PROMISES, ids=lambda promise: promise.mutant)
+def test_only_the_promised_fault_finds_a_mutant(promise: Promise) -> None:
+    if not promise.scenario:
+        assert not list(failures(promise.mutant, Options(["calls"], "add-task")))
+        return
+
+    options = Options([*WEAKER[promise.kind], promise.kind], promise.scenario)
+    found = {(failure.kind, faults_of(failure)) for failure in failures(promise.mutant, options)}
+    assert found - {(promise.kind, promise.combined)} == {(promise.kind, promise.faults)}
