@@ -73,7 +73,7 @@ def _interval(interval: Interval, attempt: int, draw: int) -> float | None:
     """Return the seconds of an entry of `retry_in`. A broken entry must not cost the retry."""
     try:
         return _seconds(interval(attempt) if callable(interval) else interval)
-    except Exception:  # The function is the application's code, and may raise anything.
+    except BaseException:  # The function is the application's code, and may even call `sys.exit`.
         log.exception("A function in retry_in has failed, so the task gets the default delay.")
         return backoff(attempt, draw)
 

@@ -34,6 +34,16 @@ def pyformat(statement: str) -> str:
     return re.sub(r":(\w+)", r"%(\1)s", statement.replace("%", "%%"))
 
 
+def check_version(database: str, version: str, oldest: str) -> None:
+    """Raise ConfigError if a version, such as "3.32.3", comes before the oldest that works."""
+    found = [int(number) for number in version.split(".")]
+    needed = [int(number) for number in oldest.split(".")]
+    if found < needed:
+        raise ConfigError(
+            f"{database} has version {version}, but lychgate needs {oldest} or newer; upgrade it"
+        )
+
+
 def is_readable(fd: int) -> bool:
     """Return True if a socket has data or was closed. An idle session has no data."""
     poll = select.poll()
