@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from derived.queue.test_queue import quiet, search  # noqa: F401
+from derived.queue.test_queue_calls import fail_each_step
 from derived.queue.test_queue_stories import sweep
 from harness.machines import machine_of
 from harness.queue_history import Rejected
@@ -31,6 +32,13 @@ def test_the_specification_rejects_a_story_with_a_bug(bug: Mutant) -> None:
     story, storage = bug.notes["story"].split()
     with planted(bug), pytest.raises(Rejected, match=bug.notes["finds"]):
         sweep(story, storage, times=1000)
+
+
+@with_note("call")
+def test_the_comparison_with_the_store_finds_a_bug(bug: Mutant) -> None:
+    call, storage = bug.notes["call"].split()
+    with planted(bug), pytest.raises(AssertionError, match=bug.notes["finds"]):
+        fail_each_step(call, storage, "inside")
 
 
 def test_hypothesis_shrinks_a_failure_of_the_queue_to_a_few_steps() -> None:

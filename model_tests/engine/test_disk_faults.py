@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import contextlib
 import errno
-import itertools
 import os
 import shutil
 from collections.abc import Callable, Iterator
@@ -21,7 +20,7 @@ from pathlib import Path
 import pytest
 
 from engine.faults import ERRNOS, Fault, Store, no_leak
-from lychgate import Disk, LychgateError, Queue, Registry, StorageError
+from lychgate import LychgateError, StorageError
 from lychgate.core import wal
 from lychgate_conformance.linux.scratch import memory_directory
 
@@ -256,46 +255,3 @@ def test_an_existing_directory_is_not_assumed_to_be_durable(tmp_path: Path) -> N
     elsewhere = Store(path)
     elsewhere.fs.arm(Fault(0, OSError(errno.EACCES, "not ours"), only="fsync_dir"))
     elsewhere.open().close()
-
-
-def test_a_batch_that_fails_denies_no_task_that_it_has_stored(tmp_path: Path, tight: bool) -> None:
-    """The writes are short, so the error can come after any number of complete lines."""
-    for step in itertools.count():
-        with prepared(tmp_path / str(step), tight) as store:
-            store.fs.arm(Fault(step, OSError(errno.EIO, "the call has failed"), short=20))
-            try:
-                store.disk.add_tasks([("new", None)] * 3)
-            except StorageError as error:
-                store.kill()
-                with Disk(store.path) as again:
-                    is_stored = any(value == "new" for _, value, _ in again.pending_tasks())
-                assert not (error.definite and is_stored)
-            if len(store.fs.calls) <= step:
-                break
-
-
-@pytest.mark.parametrize("dead_tasks", [1, 2])
-def test_a_failed_retry_of_dead_tasks_can_be_repeated(tmp_path: Path, dead_tasks: int) -> None:
-    """Whichever step has failed, each task waits after the second call and a kill."""
-    registry = Registry()
-
-    @registry.task(name="fail", max_retries=0)
-    def fail() -> None:
-        raise ValueError
-
-    with Queue(Disk(tmp_path / "dead"), registry=registry) as queue:
-        for _ in range(dead_tasks):
-            queue.enqueue(fail)
-        queue.run(until_idle=True)
-    for step in itertools.count():
-        store = Store(shutil.copytree(tmp_path / "dead", tmp_path / str(step))).open()
-        with Queue(store.disk, registry=registry) as queue:
-            store.fs.arm(Fault(step, OSError(errno.EIO, "the call has failed")))
-            with contextlib.suppress(StorageError):
-                queue.retry_all_dead()
-            if len(store.fs.calls) <= step:
-                break
-            queue.retry_all_dead()
-            after_kill = shutil.copytree(store.path, tmp_path / f"{step}-killed")
-        with Disk(after_kill) as again:
-            assert len(again.pending_tasks()) == dead_tasks and not again.list_dead_tasks()

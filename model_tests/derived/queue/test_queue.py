@@ -8,6 +8,7 @@ Hypothesis chooses the calls, the thread schedule and the faults. The files in s
     world.py     simulates the processes, and records the history that OneTask.tla judges.
     session.py   has the state of a running worker, and what the next two files see of the world.
     watch.py     reports the steps of each thread of a worker to OneThread.tla.
+    contents.py  compares the store with the result of each call.
     checks.py    has ordinary checks of deadlines and counters, which TLA+ does not state.
                  The simulated processes also assert what their own calls return.
 
@@ -27,7 +28,7 @@ from dataclasses import replace
 from operator import neg
 
 import pytest
-from hypothesis import currently_in_test_context, note
+from hypothesis import currently_in_test_context, event, note
 from hypothesis import strategies as st
 from hypothesis.stateful import (
     RuleBasedStateMachine,
@@ -42,7 +43,7 @@ from derived.queue.support.storages import LEASE_S, STORAGES
 from derived.queue.support.world import SECONDS_MAX, EnqueueOptions, Node, Settings, Trap, World
 from harness import events
 from harness.queue_history import judge
-from harness.search import run_machine
+from harness.search import reporting_statistics, run_machine
 from lychgate.queue.policy import Limits
 
 NODES_MAX = 3
@@ -79,6 +80,7 @@ SETTINGS = st.builds(
     seed=st.integers(0, 2**16),
     switching=st.integers(1, 10).map(lambda tenths: tenths / 10),
     is_async=st.booleans(),
+    repeats_calls=st.booleans(),
 )
 LAST_STEPS = st.sampled_from(["succeed", "fail"]) | seconds(0, 4)
 STEPS = (
@@ -262,6 +264,7 @@ class QueueMachine(RuleBasedStateMachine):
         """Inject a fault now, if this kind of store can have it."""
         if self.allows(fault):
             self.world.inject(fault, self._node(node_index), seconds)
+            self.world.faults_fired.append(f"{fault} between two rules")
             self._run_threads(run_for)
 
     # THE END
@@ -280,6 +283,10 @@ class QueueMachine(RuleBasedStateMachine):
             if sys.exception() is not self._earlier_error and currently_in_test_context():
                 note("\n".join(map(repr, self.world.history)))
             self.world.close()
+
+        if currently_in_test_context():  # `--hypothesis-show-statistics` lists these events.
+            for fault in self.world.faults_fired or ["none"]:
+                event(f"fault: {fault}")
 
     def _end_faults(self) -> None:
         """Leave the processes alone until all deadlines have passed that the faults had suspended.
@@ -414,5 +421,6 @@ def quiet() -> Iterator[None]:
 
 @pytest.mark.parametrize("storage", STORAGES)
 @pytest.mark.parametrize("examples", [100, pytest.param(1000, marks=pytest.mark.slow)])
-def test_random_histories(storage: str, examples: int) -> None:
-    search(storage, examples)
+def test_random_histories(storage: str, examples: int, request: pytest.FixtureRequest) -> None:
+    with reporting_statistics(request.node):
+        search(storage, examples)
