@@ -1,10 +1,11 @@
-"""The exit codes, errors, progress lines, tables and colours that all commands share.
+"""The exit codes, errors, verdicts, tables and progress lines that all commands share.
 
 A mistake of the user or a problem of the machine raises `UserError`, which becomes one line on
 stderr that says what to do. So a traceback always means a bug in this program.
 
 Only the result goes to stdout, so that a script can read it. Progress goes to stderr. Words say
 everything that a colour says, because output must also be readable in a pipe and with NO_COLOR.
+A result is a label and a value (`labelled`), and the last line is the `verdict`.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ import textwrap
 import threading
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from enum import IntEnum
+from enum import Enum, IntEnum
 from typing import TextIO, TypeAlias, TypeVar
 
 T = TypeVar("T")
@@ -150,9 +151,40 @@ def wrapped(
     limit = columns or _columns(stream)
     if limit is None or len(first) + len(text) <= limit:
         return [first + text]
+    # A path stays in one piece, so that it can be copied.
     return textwrap.wrap(
-        text, limit, initial_indent=first, subsequent_indent=rest, break_on_hyphens=False
+        text,
+        limit,
+        initial_indent=first,
+        subsequent_indent=rest,
+        break_on_hyphens=False,
+        break_long_words=False,
     )
+
+
+def shortened(text: str) -> str:
+    """Cut a text at a word so that it fits one line of the terminal. A pipe gets all of it."""
+    limit = _columns(None)
+    if limit is None or len(text) <= limit:
+        return text
+    return textwrap.wrap(text, limit, max_lines=1, placeholder=" ...", break_on_hyphens=False)[0]
+
+
+def labelled(rows: Sequence[tuple[str, str]], indent: str = "") -> list[str]:
+    """Return `label: value` lines, with the values aligned and wrapped in one column.
+
+    A row with an empty label adds another value to the row above it.
+    """
+    label_width = max((len(label) for label, _ in rows), default=0) + len(": ")
+    margin = indent + " " * label_width
+
+    lines = []
+    for label, value in rows:
+        start = margin
+        if label:
+            start = indent + f"{label}:".ljust(label_width)
+        lines += wrapped(value, start, margin)
+    return lines
 
 
 def table(headers: Sequence[str], rows: Iterable[Sequence[object]], columns: int = 0) -> str:
@@ -202,6 +234,30 @@ def _block(headers: Sequence[str], row: Sequence[str], limit: int) -> str:
         if text not in ("", "-"):
             lines += wrapped(f"{head}: {text}", "  ", "    ", limit)
     return "\n".join(lines)
+
+
+# --- verdicts ---------------------------------------------------------------------------------
+
+
+class Status(Enum):
+    """The word for the result of a command, or of one row of its output."""
+
+    OK = "ok"
+    FAILED = "FAILED"
+    NOT_TESTED = "not tested"
+
+    def coloured(self, columns: int = 0) -> str:
+        """Return the word in its colour, padded to a width of `columns`."""
+        kinds = {Status.OK: "good", Status.FAILED: "bad", Status.NOT_TESTED: "note"}
+        padding = " " * (columns - len(self.value))
+        return colour(self.value, kinds[self]) + padding
+
+
+def verdict(status: Status, scope: str) -> str:
+    """Return the last line of a command, such as `ok: 2 models as expected`."""
+    # The colour is added after the wrapping, because its escape codes take up no columns.
+    text = "\n".join(wrapped(scope, f"{status.value}: ", "  "))
+    return status.coloured() + text.removeprefix(status.value)
 
 
 # --- progress ---------------------------------------------------------------------------------
