@@ -137,7 +137,7 @@ def _group(sweep: Sweep) -> str:
 def seconds_left(results: Collection[SweepResult], jobs: int) -> float:
     """Estimate the rest of a run from the speed of each sweep, once any has taken a step.
 
-    A sweep that has not begun gets the mean duration of similar ones, or else the longest mean.
+    A sweep that has not begun gets the mean duration of similar ones, or else that of one step.
     """
     durations: defaultdict[object, list[float]] = defaultdict(list)
     not_begun: Counter[object] = Counter()
@@ -145,15 +145,25 @@ def seconds_left(results: Collection[SweepResult], jobs: int) -> float:
     for result in results:
         similarity = result.sweep.kind, has_middle_part(result.sweep)
         if result.steps_taken:
-            left_s = result.seconds / result.steps_taken * len(result.steps)
+            left_s = _seconds_per_step(result) * len(result.steps)
             durations[similarity].append(result.seconds + left_s)
             total_s += left_s
         else:
             not_begun[similarity] += 1
 
-    means = {similar: fmean(seconds) for similar, seconds in durations.items()}
+    spent_s = sum(result.seconds for result in results)
+    mean_step_s = spent_s / sum(result.steps_taken for result in results)
     for similar, count in not_begun.items():
-        total_s += count * means.get(similar, max(means.values()))
+        total_s += count * fmean(durations[similar] or [mean_step_s])
 
     unfinished = sum(bool(result.steps) for result in results)
     return total_s / max(1, min(jobs, unfinished))
+
+
+def _seconds_per_step(result: SweepResult) -> float:
+    """Estimate the duration of the next steps of a sweep that has begun."""
+    steps = result.steps_taken
+    if result.sweep.kind is Kind.POWER_CUT:
+        # Its first step tries more crash states than the others, and takes about a whole turn.
+        steps += FIRST_FAULTS
+    return result.seconds / steps
