@@ -164,6 +164,6 @@ def _seconds_per_step(result: SweepResult) -> float:
     """Estimate the duration of the next steps of a sweep that has begun."""
     steps = result.steps_taken
     if result.sweep.kind is Kind.POWER_CUT:
-        # Its first step tries more crash states than the others, and takes about a whole turn.
+        # Its first step tries more crash states than the others, so we count it as a whole turn.
         steps += FIRST_FAULTS
     return result.seconds / steps
