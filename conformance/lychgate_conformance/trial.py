@@ -201,6 +201,7 @@ def try_crashes(
         recovery = first.recover(cut, records=True)
         if violation_of(backend, recovery, first.allowed(cut.at)) is None:
             second = Crashes(backend, recovery, first.allowed(cut.at), file_system, (first, cut))
+            assumed.update(second.repeating(assumed))
             if search(second, options.samples * _CRASH_STATES_AGAIN):
                 break
     return trial
