@@ -9,17 +9,20 @@ from pathlib import Path
 
 from dev.parallel import each
 from dev.results import page
-from dev.results.stores import Measured, measure
+from dev.results.releases import RELEASES, measure_release
+from dev.results.stores import Measured, measure, store_named
 from examples.third_party import all_stores, spec
 from lychgate_tools.options import positive
+from lychgate_tools.sql_server import PostgresServer
 from lychgate_tools.ui import ExitCode, Progress, named, print_json
 
 EXAMPLE = """./dev results --store diskcache_store:Full
+  ./dev results --store pgqueuer==0.25.0
   ./dev results --write docs/results.md --jobs 2
 
 `--write` puts the data into a JSON file next to the page, and generates the page's last part
 from it. Stores that were not measured stay as they are. A bug in a store does not fail this
-command.
+command. Each old release is installed in a temporary environment.
 
 exit codes:
   0 done   2 a store is not installed   4 the command line is wrong"""
@@ -28,7 +31,7 @@ exit codes:
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--write", metavar="FILE", help="update this page and its data")
     parser.add_argument(
-        "--store", metavar="MODULE:CLASS", action="append", default=[], help="test only this store"
+        "--store", metavar="NAME", action="append", default=[], help="test only this store"
     )
     parser.add_argument(
         "--jobs", type=positive, default=1, metavar="N", help="use N processes (default: 1)"
@@ -36,22 +39,46 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    known = {spec(store).rpartition(".")[2]: store for store in all_stores()}
-    stores = [named("store", name, known) for name in args.store or known]
-    names = [spec(store) for store in stores if store.peer.version is not None]
-    for missing in sorted(
-        {store.peer.distribution for store in stores if spec(store) not in names}
-    ):
-        print(f"{missing} is left out, because it is not installed or too old.", file=sys.stderr)
+    known = {spec(store).rpartition(".")[2]: spec(store) for store in all_stores()}
+    known |= {release: release for release in RELEASES}
+    wanted = [named("store", name, known) for name in args.store or known]
+    names = _available(wanted)
+
     data: dict[str, Measured] = {}
     with Progress("testing", len(names), "stores") as progress:
-        for measured in each(names, measure, args.jobs, None):
+        for measured in each(names, _measure, args.jobs, None):
             data[measured.spec] = measured
-            progress.update(len(data), measured.spec.rpartition(".")[2])
+            progress.update(len(data), measured.spec.removeprefix("examples.third_party."))
+
     if args.write is not None:
         page.write(Path(args.write), page.read(Path(args.write)) | data)
     if args.json:
         print_json({"stores": [asdict(measured) for measured in data.values()]})
     elif args.write is None:
         print(page.render(data), end="")
-    return ExitCode.OK if len(names) == len(stores) else ExitCode.INCONCLUSIVE
+    return ExitCode.OK if len(names) == len(wanted) else ExitCode.INCONCLUSIVE
+
+
+def _available(names: list[str]) -> list[str]:
+    """Return the stores that can be measured here, and say what the others lack."""
+    available = []
+    missing = set()
+    for name in names:
+        if name in RELEASES:
+            if PostgresServer.missing():
+                missing.add("PostgreSQL")
+                continue
+        elif store_named(name).peer.version is None:
+            missing.add(store_named(name).peer.distribution)
+            continue
+        available.append(name)
+
+    for package in sorted(missing):
+        print(f"{package} is left out, because it is not installed or too old.", file=sys.stderr)
+    return available
+
+
+def _measure(name: str) -> Measured:
+    if name in RELEASES:
+        return measure_release(name)
+    return measure(name)

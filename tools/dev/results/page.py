@@ -9,17 +9,26 @@ from __future__ import annotations
 import html
 import json
 import re
+import shlex
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict
 from itertools import groupby
 from pathlib import Path
 from typing import Any
 
+from dev.results.releases import KIND, RELEASES, REPORTED_BUGS, install_command
 from dev.results.stores import KINDS, SCENARIO, Bug, Measured, Outcome, store_named
 from examples.third_party import Peer, all_stores, spec
 from lychgate_conformance.report.text import sentence
 
 MARKER = "<!-- `./dev results --write docs/results.md` writes the rest of this page. -->"
+_RELEASES = """## A release and its fix
+
+These projects found and fixed the following bugs without us, so they show whether the suite can
+tell a release from its fix. Each release got all scenarios without injected faults, up to its first
+finding. To repeat a row, run its commands in a clone, in a new virtual environment. PostgreSQL must
+be installed.
+"""
 _READING = f"""Each store ran one scenario, `{SCENARIO}`. It opens a new store, adds the tasks `a`
 and `b`, adds `a` as a dead task, and removes the task `a`. After each power cut, the suite adds a
 task `r`. "Nothing found" is no proof, and the whole suite tries much more.
@@ -72,17 +81,46 @@ def write(page: Path, data: Mapping[str, Measured]) -> None:
 
 
 def _in_order(data: Mapping[str, Measured]) -> list[Measured]:
-    return [data[name] for name in map(spec, all_stores()) if name in data]
+    names = [*RELEASES, *map(spec, all_stores())]
+    return [data[name] for name in names if name in data]
 
 
 def render(data: Mapping[str, Measured]) -> str:
     """Return the part of the page that shows these data."""
-    return "\n".join(f"{part.strip()}\n" for part in _parts(_in_order(data)))
+    parts = [MARKER]
+    if data.keys() & RELEASES.keys():
+        parts += _release_parts(data)
+    stores = [store for store in _in_order(data) if store.spec not in RELEASES]
+    if stores:
+        parts += _store_parts(stores)
+    return "\n".join(f"{part.strip()}\n" for part in parts)
 
 
-def _parts(stores: Sequence[Measured]) -> Iterator[str]:
+def _release_parts(data: Mapping[str, Measured]) -> Iterator[str]:
+    """Yield the Markdown blocks that compare each release with its fix."""
+    yield _RELEASES
+    for bug in REPORTED_BUGS:
+        rows = [_release_row(data[name]) for name in (bug.before, bug.after) if name in data]
+        if rows:
+            yield bug.description
+            yield _table(("release", "result", "commands"), rows)
+
+
+def _release_row(release: Measured) -> tuple[str, str, str]:
+    """Return the name of a release, its result, and the commands that repeat it."""
+    outcome = release.outcomes[KIND]
+    if outcome.bug:
+        result = f"**failed:** {outcome.bug.text}. {outcome.bug.cause}"
+    else:
+        result = f"**{outcome.verdict}:** {outcome.runs:,} runs"
+
+    install = shlex.join(install_command(release.spec))
+    commands = f"`{install}`<br>`{outcome.command}`"
+    return release.spec.replace("==", " "), result.replace("|", "\\|"), commands
+
+
+def _store_parts(stores: Sequence[Measured]) -> Iterator[str]:
     """Yield the Markdown blocks: the table of results, the findings, and the adapters."""
-    yield MARKER
     yield "## Other stores"
     yield _READING
     rows = (

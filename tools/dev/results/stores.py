@@ -53,7 +53,7 @@ class Outcome:
 
 @dataclass(frozen=True)
 class Measured:
-    """The results of one store with one setting."""
+    """The results of one store with one setting, or of one old release."""
 
     spec: str
     version: str
@@ -69,12 +69,16 @@ def measure(name: str) -> Measured:
     """Try each kind of fault on the store of this name, which must be installed."""
     store = store_named(name)
     assert store.peer.version is not None, f"{name} is not installed"
-    environment = (
+    outcomes = {kind: _outcome(store, kind) for kind in KINDS}
+    return Measured(name, store.peer.version, environment(), outcomes)
+
+
+def environment() -> str:
+    """Describe when and on what a measurement is made."""
+    return (
         f"{datetime.date.today().isoformat()} with Python {platform.python_version()}, SQLite "
         f"{sqlite3.sqlite_version} and {platform.system()} {platform.release()}"
     )
-    outcomes = {kind: _outcome(store, kind) for kind in KINDS}
-    return Measured(name, store.peer.version, environment, outcomes)
 
 
 def _outcome(store: type[Listed], kind: str) -> Outcome:
