@@ -7,12 +7,12 @@
 # the timers of the server Iodine, and calls the backend only as they do:
 #
 # - It reads the log once, at the start, and then keeps the waiting tasks in memory.
-# - It lets the backend choose each id, and removes only the tasks that this process holds.
+# - It lets the backend choose each id, and retries or removes only the tasks that this process holds.
 # - `sync` runs the periodic timers, which fsync the log. If `fsync_frequency` is 0, they also run
 #   before each reply, so the suite does not count the loss of the last half second as a bug.
 # - `tick` and `close` also run the timers that fire once, which delete old logs.
 #
-# The adapter does not test retries, or fibers that run while the backend rotates its log.
+# The adapter does not test fibers that run while the backend rotates its log.
 
 require "json"
 require "pathname"
@@ -51,7 +51,7 @@ end
 load backend_file
 
 CAPABILITIES = {
-  uses_path: true, survives_host_crash: true, caller_ids: false, any_text: false,
+  uses_path: true, survives_host_crash: true, caller_ids: false, held_ids: true, any_text: false,
   duplicates: "newest", list_order: "any"
 }.freeze
 
@@ -81,7 +81,8 @@ class Worker
   # Rage stores whole seconds, so the exact time travels with the task.
   def add_task(request)
     entry = request.values_at("task", "publish_at")
-    id = @disk.public_send(@add, entry, publish_at: request["publish_at"]&.ceil, task_id: nil)
+    publish_at = request["publish_at"]&.ceil
+    id = @disk.public_send(@add, entry, publish_at:, task_id: request["task_id"])
     @waiting[id] = entry
     sync(request) if @syncs_each_change
     id

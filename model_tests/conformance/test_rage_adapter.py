@@ -25,13 +25,14 @@ class Rage::Deferred::Backends::Disk
     Iodine.run_after(fsync_frequency) { puts "clean up" }
   end
   def pending_tasks = puts("read") || [["old", ["kept", 1.5], 2]]
-  def addSUFFIX(task, publish_at:, task_id:) = puts("add at #{publish_at}") || "new"
+  def addSUFFIX(task, publish_at:, task_id:) = puts("add #{task_id.inspect} #{publish_at}") || "new"
   def removeSUFFIX(id) = puts("remove #{id}")
 end
 """
 REQUESTS: list[Json] = [
     {"do": "open", "path": "store", "options": {"prefix": "p-", "fsync_frequency": 0.5}},
     {"do": "add_task", "task": 1, "publish_at": 6.25, "task_id": None},
+    {"do": "add_task", "task": 1, "publish_at": 9, "task_id": "new"},
     {"do": "remove_task", "task_id": "unknown"},
     {"do": "remove_task", "task_id": "new"},
     {"do": "pending_tasks"},
@@ -52,7 +53,8 @@ def test_the_log_is_read_once_and_only_held_tasks_are_removed(suffix: str, tmp_p
     file.parent.mkdir(parents=True)
     file.write_text(BACKEND.replace("SUFFIX", suffix))
     done = serve(tmp_path)
-    assert done.stderr.splitlines() == ["read", "add at 7", "remove new", "fsync", "clean up"]
+    calls = done.stderr.splitlines()
+    assert calls == ["read", "add nil 7", 'add "new" 9', "remove new", "fsync", "clean up"]
     *_, pending, dead, _ = map(json.loads, done.stdout.splitlines())
     assert pending["ok"] == [{"task_id": "old", "task": "kept", "publish_at": 1.5}]
     assert dead["error"]["code"] == "unsupported"
