@@ -16,7 +16,7 @@ from itertools import groupby
 from pathlib import Path
 from typing import Any
 
-from dev.results.releases import KIND, RELEASES, REPORTED_BUGS, install_command
+from dev.results.releases import RELEASES, REPORTED_BUGS, RUNS, install_command
 from dev.results.stores import KINDS, SCENARIO, Bug, Measured, Outcome, store_named
 from examples.third_party import Peer, all_stores, spec
 from lychgate_conformance.report.text import sentence
@@ -25,9 +25,10 @@ MARKER = "<!-- `./dev results --write docs/results.md` writes the rest of this p
 _RELEASES = """## A release and its fix
 
 These projects found and fixed the following bugs without us, so they show whether the suite can
-tell a release from its fix. Each release got all scenarios without injected faults, up to its first
-finding. To repeat a row, run its commands in a clone, in a new virtual environment. PostgreSQL must
-be installed.
+tell a release from its fix. Each release ran one short scenario for the bug, and then all of the
+suite's own scenarios up to the first finding, without injected faults. To repeat a row, run the
+commands below its table with that version, in a clone and in a new virtual environment. PostgreSQL
+must be installed.
 """
 _READING = f"""Each store ran one scenario, `{SCENARIO}`. It opens a new store, adds the tasks `a`
 and `b`, adds `a` as a dead task, and removes the task `a`. After each power cut, the suite adds a
@@ -100,23 +101,32 @@ def _release_parts(data: Mapping[str, Measured]) -> Iterator[str]:
     """Yield the Markdown blocks that compare each release with its fix."""
     yield _RELEASES
     for bug in REPORTED_BUGS:
-        rows = [_release_row(data[name]) for name in (bug.before, bug.after) if name in data]
-        if rows:
-            yield bug.description
-            yield _table(("release", "result", "commands"), rows)
+        releases = [data[name] for name in (bug.before, bug.after) if name in data]
+        if not releases:
+            continue
+        yield f"### {bug.before.replace('==', ' ')}"
+        yield bug.description
+        yield _table(("release", *RUNS.values()), map(_release_row, releases))
+
+        first = releases[0]
+        commands = [shlex.join(install_command(first.spec))]
+        commands += [first.outcomes[run].command for run in RUNS]
+        yield "<!-- not run by the tests: it installs an old release -->"
+        yield "\n".join(["```console", *(f"$ {command}" for command in commands), "```"])
 
 
-def _release_row(release: Measured) -> tuple[str, str, str]:
-    """Return the name of a release, its result, and the commands that repeat it."""
-    outcome = release.outcomes[KIND]
-    if outcome.bug:
-        result = f"**failed:** {outcome.bug.text}. {outcome.bug.cause}"
-    else:
-        result = f"**{outcome.verdict}:** {outcome.runs:,} runs"
-
-    install = shlex.join(install_command(release.spec))
-    commands = f"`{install}`<br>`{outcome.command}`"
-    return release.spec.replace("==", " "), result.replace("|", "\\|"), commands
+def _release_row(release: Measured) -> list[str]:
+    """Return the version of a release, and the result of each run."""
+    cells = [release.version]
+    for run in RUNS:
+        outcome = release.outcomes[run]
+        if outcome.bug:
+            cells.append(f"**failed:** {outcome.bug.text}")
+        elif outcome.runs > 1:
+            cells.append(f"{outcome.verdict} ({outcome.runs:,} runs)")
+        else:
+            cells.append(outcome.verdict)
+    return cells
 
 
 def _store_parts(stores: Sequence[Measured]) -> Iterator[str]:

@@ -19,7 +19,9 @@ from dev.results.stores import Bug, Measured, Outcome, environment
 from examples import EXAMPLES
 from lychgate_tools.ui import ExitCode, UserError
 
-KIND = "calls"
+RUNS = {"one": "the bug's scenario", "all": "all scenarios"}
+"""The heading of the page's column for each run of a release."""
+_KIND = "calls"
 """These bugs show without any injected fault."""
 _CHECKOUT = EXAMPLES.parents[1]
 
@@ -32,6 +34,8 @@ class ReportedBug(NamedTuple):
     after: str
     """A release that has the fix."""
     adapter: str
+    scenario: str
+    """A short scenario that shows this bug and no other."""
     description: str
     """Markdown that links to the project's own report."""
 
@@ -41,6 +45,7 @@ REPORTED_BUGS = (
         before="procrastinate==2.15.1",
         after="procrastinate==3.0.2",
         adapter="examples.third_party.procrastinate_old:OldProcrastinate",
+        scenario="task:a pending wait*2 2/tick 2/pending 2/tick",
         description="A job counts as stalled by its *first* start, and runs twice "
         "([issue 1297](https://github.com/procrastinate-org/procrastinate/issues/1297)).",
     ),
@@ -48,8 +53,11 @@ REPORTED_BUGS = (
         before="pgqueuer==0.25.0",
         after="pgqueuer==0.25.1",
         adapter="examples.third_party.pgqueuer_old:OldPgqueuer",
+        scenario="task:a pending kill",
         description="With a concurrency limit, a dead worker's job never returns "
-        "([pull request 474](https://github.com/janbjorge/pgqueuer/pull/474)).",
+        "([pull request 474](https://github.com/janbjorge/pgqueuer/pull/474)). "
+        "Release 0.25.1 has another, milder finding: it applies `batch_size` to new and to stale "
+        "jobs separately, so a batch can be twice as large.",
     ),
 )
 RELEASES = {release: bug for bug in REPORTED_BUGS for release in (bug.before, bug.after)}
@@ -62,8 +70,8 @@ def install_command(release: str) -> list[str]:
 
 def measure_release(release: str) -> Measured:
     """Install a release in a temporary environment, and run the suite up to its first finding."""
-    adapter = RELEASES[release].adapter
-    command = ["lychgate", "conform", "--preload", adapter, "--only", KIND, "--fail-fast"]
+    bug = RELEASES[release]
+    command = ["lychgate", "conform", "--preload", bug.adapter, "--only", _KIND]
 
     with tempfile.TemporaryDirectory(prefix="lychgate-release-") as directory:
         subprocess.run([sys.executable, "-m", "venv", directory], check=True)
@@ -72,10 +80,14 @@ def measure_release(release: str) -> Measured:
         if installation.returncode != 0:
             message = f"pip cannot install {release}: {installation.stderr.strip()}"
             raise UserError(message, ExitCode.INCONCLUSIVE)
-        outcome = outcome_of(programs, command)
+
+        outcomes = {
+            "one": outcome_of(programs, [*command, "--scenario", bug.scenario]),
+            "all": outcome_of(programs, [*command, "--fail-fast"]),
+        }
 
     version = release.partition("==")[2]
-    return Measured(release, version, environment(), {KIND: outcome})
+    return Measured(release, version, environment(), outcomes)
 
 
 def outcome_of(programs: Path, command: Sequence[str]) -> Outcome:
@@ -89,9 +101,9 @@ def outcome_of(programs: Path, command: Sequence[str]) -> Outcome:
     bug = None
     if report["findings"]:
         finding = report["findings"][0]
-        bug = Bug(finding["effect"], finding["text"], f"The scenario is `{finding['scenario']}`.")
+        bug = Bug(finding["effect"], finding["text"], finding["cause"])
 
-    [guarantee] = [entry for entry in report["guarantees"] if entry["kind"] == KIND]
+    [guarantee] = [entry for entry in report["guarantees"] if entry["kind"] == _KIND]
     runs = guarantee["passed"] + guarantee["failed"]
     return Outcome(
         guarantee["verdict"], guarantee["reason"], runs, command=shlex.join(command), bug=bug
