@@ -101,14 +101,14 @@ def test_a_checker_in_the_same_directory(place: Path, capfd: pytest.CaptureFixtu
     Path("check").chmod(0o700)
     program = [sys.executable, "-S", "-c", ADD.format(journal=5)]
     assert main(["crash", "--check", "./check", "--", *program]) == 0
-    assert "No damage was found" in capfd.readouterr().out
+    assert "ok: no damage" in capfd.readouterr().out
 
 
 def test_changes_that_are_ignored_are_named(place: Path, capfd: pytest.CaptureFixture[str]) -> None:
     program = "open('shop.pyc', 'w').write('code')\n" + ADD.format(journal=5)
     Path("journal").write_text("4")
     assert main(_crash(place, program, "int(open('journal').read())")) == 0
-    assert "Changes to shop.pyc were ignored" in capfd.readouterr().out
+    assert "ignored: shop.pyc" in capfd.readouterr().out
 
 
 def test_a_server_that_the_checker_leaves_behind_is_not_waited_for(place: Path) -> None:

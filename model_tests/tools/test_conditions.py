@@ -97,7 +97,7 @@ def test_a_model_may_say_that_it_is_too_small_for_a_property(
     comment = "It never reaches the condition of Implies."
     code = main([*_write(tmp_path, largest, f"INVARIANTS {checked}", comment), "Counter"])
     assert code == (ExitCode.FAILED if problem else ExitCode.OK)
-    assert (problem or "could not fail in this run: Implies.") in capsys.readouterr().out
+    assert (problem or "Implies (cannot fail in this run)") in capsys.readouterr().out
 
 
 @pytest.mark.slow
@@ -127,7 +127,7 @@ def test_a_condition_that_cannot_be_watched_is_reported_as_not_judged(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert main(_write(tmp_path, 2, "INVARIANT Hidden")) == ExitCode.OK
-    assert re.search(r"(?m)^No condition could be read .*: Hidden\.$", capsys.readouterr().out)
+    assert re.search(r"(?m)^may be vacuous: Hidden ", capsys.readouterr().out)
 
 
 @pytest.mark.slow

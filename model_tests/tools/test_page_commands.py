@@ -47,8 +47,8 @@ def test_a_lesson_fits_a_narrow_terminal_that_knows_only_ascii() -> None:
     env["PYTHONPATH"] = os.pathsep.join(sys.path)
     command = [sys.executable, "-S", "-m", "lychgate_tools.cli", "explain", LESSON]
     text = subprocess.run(command, capture_output=True, env=env, check=True).stdout.decode("ascii")
-    assert "\x1b" not in text and "X the old version" in text
-    prose = [line for line in text.splitlines() if not line.startswith("  lychgate ")]
+    assert "\x1b" not in text and "[old] X" in text
+    prose = [line for line in text.splitlines() if not line.startswith("See: ")]
     assert max(map(len, prose)) <= 41  # An arrow becomes two characters.
 
 

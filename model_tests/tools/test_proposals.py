@@ -72,8 +72,8 @@ def test_a_new_fault_that_cannot_happen_fails_the_model(capsys: Capture) -> None
     _propose(PANIC.replace('"Fsync"', '"FSync"'), "FsyncFails <- Panic")
     out = _failure(capsys)
     assert "Proposal: it never takes Panic" in out
-    assert "never taken in Proposal: Adopt, Panic, TimeOut" in out
-    assert "replaced in Proposal: FsyncFails" in out
+    assert "never taken: Adopt, Panic, TimeOut (in Proposal)" in out
+    assert "replaced: FsyncFails (in Proposal)" in out
 
 
 def test_faults_that_are_left_out_on_purpose_are_only_listed(capsys: Capture) -> None:
@@ -125,5 +125,7 @@ def test_the_step_of_the_readme_can_be_added(capsys: Capture) -> None:
     shutil.copy(SPEC / "DeadLetterAlone.cfg", ".")
 
     assert "Notify" in module
-    assert main(["check", "DeadLetterAlone"]) == ExitCode.OK
-    assert "never taken in DeadLetterAlone: Adopt, TimeOut\n" in capsys.readouterr().out
+    assert main(["check", "DeadLetterAlone", "--json"]) == ExitCode.OK
+    [model] = json.loads(capsys.readouterr().out)["models"]
+    assert model["actions_never_taken"] == ["Adopt", "TimeOut"]
+    assert model["actions_not_split"] == []

@@ -13,7 +13,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from conformance.browser import Browser
-from lychgate_tools.page import draw, frame, sources
+from lychgate_tools.page import draw, frame, sources, terminal
 from lychgate_tools.page.disk import files_of
 from lychgate_tools.page.figure import describe, figure
 from lychgate_tools.page.file_contents import NULS, of_cells, of_file
@@ -182,7 +182,7 @@ def test_a_difference_leads_from_the_correct_lines_to_the_broken_ones(
     correct: list[str], broken: list[str]
 ) -> None:
     code = sources.changed(Excerpt("f", 10, tuple(correct)), broken)
-    rows = [line.split() for line in draw.text(Trace("", (), changes=(code,))).splitlines()[2:]]
+    rows = [line.split() for line in terminal.diff(code)]
     assert [row[-1] for row in rows if row[0] != "-"] == broken
     assert [row[-1] for row in rows if row[0] != "+"] == correct
 

@@ -245,12 +245,13 @@ class Status(Enum):
     OK = "ok"
     FAILED = "FAILED"
     NOT_TESTED = "not tested"
+    INCONCLUSIVE = "inconclusive"  # The check has run, but could not decide.
 
     def coloured(self, columns: int = 0) -> str:
         """Return the word in its colour, padded to a width of `columns`."""
-        kinds = {Status.OK: "good", Status.FAILED: "bad", Status.NOT_TESTED: "note"}
+        kinds = {Status.OK: "good", Status.FAILED: "bad"}
         padding = " " * (columns - len(self.value))
-        return colour(self.value, kinds[self]) + padding
+        return colour(self.value, kinds.get(self, "note")) + padding
 
 
 def verdict(status: Status, scope: str) -> str:

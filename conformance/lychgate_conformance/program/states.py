@@ -100,7 +100,8 @@ class StateDirectories:
             cause.cut,
             suggest(self._timeline, [self._current], is_shown),
         )
-        return "\n".join(finding_lines(finding.as_json()))
+        details = [line.label + line.text for line in finding_lines(finding)]
+        return "\n".join([finding.problem, *details])
 
 
 def crash_states(

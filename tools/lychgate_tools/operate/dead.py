@@ -19,7 +19,7 @@ from dataclasses import fields
 from datetime import UTC, datetime
 from fnmatch import fnmatchcase
 from functools import partial
-from typing import TypeGuard
+from typing import NamedTuple, TypeGuard
 
 from lychgate import (
     Codec,
@@ -37,11 +37,13 @@ from lychgate_tools.options import positive
 from lychgate_tools.ui import (
     ExitCode,
     Progress,
+    Status,
     UserError,
     add_command,
     counted,
     plain,
     table,
+    verdict,
     wrapped,
 )
 
@@ -52,8 +54,10 @@ EXAMPLE = """lychgate dead list storage --class 'shop.*'
 
 --class and --error take patterns with * and ?, and you can repeat them.
 
-The exit code is 1 if a task is missing or cannot be retried, 3 if the store cannot be used,
-and 4 if the command line is wrong."""
+exit codes:
+  1  a task is missing, or cannot be retried
+  3  the store cannot be used
+  4  the command line is wrong"""
 
 _ACTIONS = {
     "list": ("list dead tasks, oldest first", "list storage --limit 20"),
@@ -63,6 +67,13 @@ _ACTIONS = {
 }
 _MESSAGE_MAX = 60
 _BATCH_SIZE = 200
+
+
+class _Result(NamedTuple):
+    """The verdict of an action. One that only prints tasks has no facts, and no verdict line."""
+
+    status: Status
+    facts: list[str]
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -91,25 +102,33 @@ def run(args: argparse.Namespace) -> int:
     if args.action in ("retry", "remove") and selector_count != 1:
         hint = f"see lychgate dead {args.action} --help"
         raise UserError(f"choose tasks by ids, by filters or with --all ({hint})", ExitCode.USAGE)
+
     action = {"list": _list, "show": _show, "retry": _retry, "remove": _remove}[args.action]
     try:
         with _open(args) as store:
             chosen = _chosen(store, args)
-            code = action(store, chosen, args)
+            result = action(store, chosen, args)
             _report_damage(store, args)
-        ids = {dead.task_id for dead in chosen}
-        if args.action in ("retry", "remove") and len(chosen) > len(ids):
-            _print_remark(f"These {len(ids)} ids had {len(chosen)} records, which were all chosen.")
     except ConfigError as error:
         raise UserError(str(error), ExitCode.USAGE) from error
     except LychgateError as error:
         raise UserError(str(error), ExitCode.FAULT) from error
-    for task_id in sorted(set(args.ids) - ids):
+
+    ids = {dead.task_id for dead in chosen}
+    if args.action in ("retry", "remove") and len(chosen) > len(ids):
+        _print_remark(f"These {len(ids)} ids had {len(chosen)} records, which were all chosen.")
+
+    missing = sorted(set(args.ids) - ids)
+    for task_id in missing:
         _print_remark(
             f"No dead task has the id {plain(task_id)}; `lychgate dead list` shows the ids."
         )
-        code = ExitCode.FAILED
-    return code
+    if missing:
+        result = _Result(Status.FAILED, [*result.facts, f"{counted(len(missing), 'id')} not found"])
+
+    if result.facts and not args.json:
+        print(verdict(result.status, ", ".join(result.facts)))
+    return ExitCode.OK if result.status is Status.OK else ExitCode.FAILED
 
 
 def _open(args: argparse.Namespace) -> Disk | Sql:
@@ -157,7 +176,7 @@ def _chosen(store: Disk | Sql, args: argparse.Namespace) -> list[DeadTask]:
     return [dead for dead in records if dead.task_id in ids]
 
 
-def _list(store: Disk | Sql, chosen: list[DeadTask], args: argparse.Namespace) -> ExitCode:
+def _list(store: Disk | Sql, chosen: list[DeadTask], args: argparse.Namespace) -> _Result:
     shown = chosen[: args.limit]
     if args.json:
         for dead in shown:
@@ -168,16 +187,16 @@ def _list(store: Disk | Sql, chosen: list[DeadTask], args: argparse.Namespace) -
         _print_remark("There are more dead tasks. To see them, raise --limit.")
     elif not chosen:
         _print_remark("No dead tasks were found.")
-    return ExitCode.OK
+    return _Result(Status.OK, [])
 
 
-def _show(store: Disk | Sql, chosen: list[DeadTask], args: argparse.Namespace) -> ExitCode:
+def _show(store: Disk | Sql, chosen: list[DeadTask], args: argparse.Namespace) -> _Result:
     for dead in chosen:
         print(_as_json(dead) if args.json else _as_block(dead))
-    return ExitCode.OK
+    return _Result(Status.OK, [])
 
 
-def _retry(store: Disk | Sql, chosen: list[DeadTask], args: argparse.Namespace) -> ExitCode:
+def _retry(store: Disk | Sql, chosen: list[DeadTask], args: argparse.Namespace) -> _Result:
     """Enqueue the chosen dead tasks again, and fail if any of them stays dead."""
 
     def with_progress() -> Iterator[DeadTask]:
@@ -196,19 +215,22 @@ def _retry(store: Disk | Sql, chosen: list[DeadTask], args: argparse.Namespace) 
             _print_remark(
                 f"{plain(task_id)} needs the codec {codec}; name it with --app MODULE:CODEC."
             )
-    _print_remark(f"requeued: {len(new_ids)} of {len(by_id)}")
-    return ExitCode.OK if len(new_ids) == len(by_id) else ExitCode.FAILED
+
+    status = Status.OK if len(new_ids) == len(by_id) else Status.FAILED
+    return _Result(status, [f"{len(new_ids):,} of {counted(len(by_id), 'task')} requeued"])
 
 
-def _remove(store: Disk | Sql, chosen: list[DeadTask], args: argparse.Namespace) -> ExitCode:
+def _remove(store: Disk | Sql, chosen: list[DeadTask], args: argparse.Namespace) -> _Result:
     ids = [dead.task_id for dead in chosen]
     if isinstance(store, Disk):  # Each call needs room for the tasks that stay.
         removed = store.remove_dead_tasks(ids)
     else:  # Each transaction needs room in the database's log for the tasks that go.
         starts = range(0, len(ids), _BATCH_SIZE)
         removed = sum(store.remove_dead_tasks(ids[start : start + _BATCH_SIZE]) for start in starts)
-    print(json.dumps({"removed": removed}) if args.json else f"removed: {removed}")
-    return ExitCode.OK
+
+    if args.json:
+        print(json.dumps({"removed": removed}))
+    return _Result(Status.OK, [f"{counted(removed, 'task')} removed"])
 
 
 def _report_damage(store: Disk | Sql, args: argparse.Namespace) -> None:

@@ -1,4 +1,4 @@
-"""The command `lychgate depth STORE`, which prints how many tasks wait, and for how long (U17).
+"""The command `lychgate depth STORE`, which prints how many tasks wait, and for how long.
 
 It starts no worker and writes nothing, so it is safe while other processes enqueue and run tasks.
 If it cannot read or understand a file, the count may be too low, so it warns and exits with 1.
@@ -20,7 +20,7 @@ from lychgate.disk.os_fs import OsFs
 from lychgate.stats import Stats
 from lychgate_tools.operate.directory import is_database, require_directory
 from lychgate_tools.options import duration_or_zero
-from lychgate_tools.ui import ExitCode, UserError, print_json
+from lychgate_tools.ui import ExitCode, Status, UserError, print_json, verdict
 
 EXAMPLE = "lychgate depth storage --late 60"
 
@@ -51,14 +51,32 @@ def run(args: argparse.Namespace) -> int:
         raise UserError(str(error), ExitCode.USAGE) from error
     except LychgateError as error:
         raise UserError(str(error)) from error
+
     is_late = args.late is not None and (depth.oldest_s or 0.0) > args.late
+    is_incomplete = bool(stats.snapshot())  # A read changes a counter only when it skips a file.
+    problems = []
+    if is_late:
+        problems.append(f"a task has been due for more than {args.late:g} s")
+    if is_incomplete:
+        problems.append("a file was skipped, so the counts may be too low")
+
     if args.json:
         print_json({**depth._asdict(), "late": is_late})
     else:
-        age = "" if depth.oldest_s is None else f", the oldest for {depth.oldest_s:,.1f} s"
-        print(f"waiting: {depth.waiting:,}\ndue: {depth.due:,}{age}")
-    is_incomplete = bool(stats.snapshot())  # A read changes a counter only when it skips a file.
-    return ExitCode.FAILED if is_late or is_incomplete else ExitCode.OK
+        _print(depth, args.late, problems)
+    return ExitCode.FAILED if problems else ExitCode.OK
+
+
+def _print(depth: Depth, late_s: float | None, problems: list[str]) -> None:
+    """Print the counts, and a verdict if there is a problem or --late has asked for one."""
+    age = "" if depth.oldest_s is None else f", the oldest for {depth.oldest_s:,.1f} s"
+    print(f"waiting: {depth.waiting:,}")
+    print(f"due:     {depth.due:,}{age}")
+
+    if problems:
+        print(verdict(Status.FAILED, "; ".join(problems)))
+    elif late_s is not None:
+        print(verdict(Status.OK, f"no task has been due for more than {late_s:g} s"))
 
 
 def _depth_on_disk(path: str, prefix: str, stats: Stats) -> Depth:

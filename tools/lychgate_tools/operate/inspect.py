@@ -38,7 +38,16 @@ from lychgate.disk.foreign import DELIVERY_FILE, OTHER_VERSION, RAGE_LOG, is_tas
 from lychgate.disk.format import WalAdd, parse_wal, record_id
 from lychgate.log import is_connection_string
 from lychgate_tools.operate.lines import TORN_DEAD_TASK, lines_of
-from lychgate_tools.ui import ExitCode, UserError, print_json, table
+from lychgate_tools.ui import (
+    ExitCode,
+    Status,
+    UserError,
+    colour,
+    counted,
+    print_json,
+    verdict,
+    wrapped,
+)
 
 EXAMPLE = "lychgate inspect outbox/segment-00000000000000000001.log"
 _WAL = re.compile(r".*0-\d{8}-\d+-[0-9a-f]{16}")
@@ -75,15 +84,33 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     path = Path(args.file)
     kind, rows = explain(path, args.name or path.name)
-    bad = [row for row in rows if not row.ok]
     if args.json:
         print_json({"file": args.file, "kind": kind, "rows": [asdict(row) for row in rows]})
     else:
         print(f"{args.file}: {kind}")
-        shown = ((row.offset, row.size, row.what, row.detail) for row in rows)
-        print(table(("offset", "bytes", "what", "detail"), shown))
-        print(f"records that could not be parsed: {len(bad)} of {len(rows)}")
-    return ExitCode.FAILED if bad else ExitCode.OK
+        _print_rows(rows)
+        print(_verdict(rows))
+    return ExitCode.OK if all(row.ok for row in rows) else ExitCode.FAILED
+
+
+def _print_rows(rows: list[Row]) -> None:
+    """Print a table whose last column wraps."""
+    print(f"{'offset':>11}  {'bytes':>7}  content")
+    for row in rows:
+        place = f"{row.offset:11,}  {row.size:7,}  "
+        text = "\n".join(wrapped(f"{row.what}: {row.detail}", place, " " * len(place)))
+        print(text if row.ok else colour(text, "bad"))
+
+
+def _verdict(rows: list[Row]) -> str:
+    """Return the last line. It locates the first bad record, whose row may have scrolled away."""
+    records = counted(len(rows), "record")
+    bad = [row for row in rows if not row.ok]
+    if not bad:
+        return verdict(Status.OK, f"{records}, no damage")
+
+    first = f"{bad[0].what} at offset {bad[0].offset:,}"
+    return verdict(Status.FAILED, f"{len(bad):,} of {records} not valid (first: {first})")
 
 
 def explain(path: Path, name: str) -> tuple[str, list[Row]]:

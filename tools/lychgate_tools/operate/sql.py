@@ -1,4 +1,4 @@
-"""The command `lychgate sql print|apply|status`, for the tables of the SQL backend (Q3).
+"""The command `lychgate sql print|apply|status`, for the tables of the SQL backend.
 
 The backend never creates or alters tables, so the application's database role needs no right to do
 so. An administrator runs `apply`, or adds the output of `print` to the application's migrations.
@@ -13,18 +13,20 @@ from lychgate import ConfigError, SchemaError, SqlError
 from lychgate.sql.driver import Driver, apply_command
 from lychgate.sql.options import driver_of
 from lychgate.sql.schema import ENGINES, VERSION, apply, statements, status
-from lychgate_tools.ui import ExitCode, UserError, print_json
+from lychgate_tools.ui import ExitCode, Status, UserError, print_json, verdict
 
 EXAMPLE = """lychgate sql apply sqlite:///tasks.db
   lychgate sql status postgresql://admin@db.example/shop
   lychgate sql print --engine postgres --after-version 0
   lychgate sql status 'mariadb://db.example/shop?read_default_file=/home/ada/.my.cnf'
 
-Leave passwords out of URLs. PostgreSQL reads them from PGPASSWORD or ~/.pgpass, and MariaDB from
-the file that read_default_file names.
+Leave passwords out of URLs. PostgreSQL reads them from PGPASSWORD or ~/.pgpass,
+and MariaDB from the file that read_default_file names.
 
-The exit code is 1 if the tables are missing or have another version, and 3 if the database cannot
-be used."""
+exit codes:
+  1  the tables are missing, or have another version
+  3  the database cannot be used
+  4  the command line is wrong"""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -82,11 +84,16 @@ def _apply(args: argparse.Namespace, driver: Driver) -> int:
     before, after = apply(driver)
     if args.json:
         print_json({"database": driver.shown, "before": before, "version": after})
-    elif before == after:
-        print(f"{driver.shown}: the tables already have version {after}, so nothing was changed")
+        return ExitCode.OK
+
+    if before == after:
+        change = f"already have version {after}, so nothing was changed"
+    elif before:
+        change = f"were upgraded from version {before} to {after}"
     else:
-        change = f"upgraded from version {before} to" if before else "created with version"
-        print(f"{driver.shown}: the tables were {change} {after}")
+        change = f"were created with version {after}"
+    print(f"database: {driver.shown}")
+    print(verdict(Status.OK, f"the tables {change}"))
     return ExitCode.OK
 
 
@@ -95,12 +102,21 @@ def _status(args: argparse.Namespace, driver: Driver) -> int:
     version = status(driver)
     if args.json:
         print_json({"database": driver.shown, "version": version, "wanted": VERSION})
-    elif version == VERSION:
-        print(f"{driver.shown}: the tables are up to date, with version {version}")
+    else:
+        _print_status(driver, version)
+    return ExitCode.OK if version == VERSION else ExitCode.FAILED
+
+
+def _print_status(driver: Driver, version: int) -> None:
+    """Print the verdict on the tables, and what to do. Version 0 means that there are none."""
+    print(f"database: {driver.shown}")
+    if version == VERSION:
+        print(verdict(Status.OK, f"the tables are up to date, with version {version}"))
     elif version > VERSION:
         known = f"this program knows only version {VERSION}"
-        print(f"{driver.shown}: the tables have version {version}, but {known}; upgrade lychgate")
+        print("fix:      upgrade lychgate")
+        print(verdict(Status.FAILED, f"the tables have version {version}, but {known}"))
     else:
         problem = f"have the old version {version}" if version else "do not exist"
-        print(f"{driver.shown}: the tables {problem}; run {apply_command(driver)}")
-    return ExitCode.OK if version == VERSION else ExitCode.FAILED
+        print(f"fix:      run {apply_command(driver)}")
+        print(verdict(Status.FAILED, f"the tables {problem}"))

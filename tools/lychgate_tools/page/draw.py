@@ -1,4 +1,4 @@
-"""A trace as HTML, or as text for a terminal.
+"""A trace as HTML.
 
 Python renders every step, so a page is complete without scripts and in print. The script only
 hides all steps but one. A page with steppers includes `STYLE` once, and `SCRIPT` once at its end.
@@ -12,14 +12,12 @@ from pathlib import Path
 
 from lychgate_tools.page import frame
 from lychgate_tools.page.figure import STYLE as FIGURE_STYLE
-from lychgate_tools.page.figure import boxed, disk_label, figure
-from lychgate_tools.page.trace import Difference, Excerpt, File, Step, Trace
-from lychgate_tools.ui import wrapped
+from lychgate_tools.page.figure import figure
+from lychgate_tools.page.trace import Difference, Excerpt, Step, Trace
 
 STYLE = FIGURE_STYLE + Path(__file__).with_name("stepper.css").read_text(encoding="utf-8")
 SCRIPT = Path(__file__).with_name("stepper.js").read_text(encoding="utf-8")
 
-_SIGNS = {"removed": "-", "added": "+", "marked": ">", "plain": " "}
 _TAGS = {"removed": "del", "added": "ins", "marked": "mark", "plain": "span"}
 
 
@@ -152,61 +150,3 @@ def marked_up(sentence: str) -> str:
     return "".join(
         f"<code>{part}</code>" if index % 2 else part for index, part in enumerate(parts)
     )
-
-
-# --- text -------------------------------------------------------------------------------------
-
-
-def text(trace: Trace, width: int = 80, full: bool = False) -> str:
-    """Return the trace for a terminal. Below each step are the files that the step has changed.
-
-    `full` adds the steps and the files that do not matter.
-    """
-    lines = wrapped(trace.title, columns=width) if trace.title else []
-    if trace.broken:
-        lines += ["", *wrapped(f"Broken on purpose. {trace.broken}", columns=width)]
-    for code in trace.changes:
-        lines += ["", f"  {code.path}"]
-        lines += [
-            f"  {_SIGNS[kind]} {number:>4} {line}".rstrip() for kind, number, line in lines_of(code)
-        ]
-    if trace.verdict:
-        lines += ["", *wrapped(trace.verdict, columns=width)]
-    lines.append("")
-    previous_files: set[File] = set()
-    for number, step in zip(trace.numbers(), trace.steps, strict=True):
-        if full or step.is_shown:
-            files = [file for file in step.files if full or file.matters]
-            gone = sorted({file.name for file in previous_files} - {file.name for file in files})
-            changed = [file for file in files if file not in previous_files]
-            changed += [File(name, None, ()) for name in gone]
-            lines += _step_as_text(step, number, changed, width)
-            previous_files = set(files)
-    hidden = 0 if full else sum(not (step.is_shown or step.is_missing) for step in trace.steps)
-    if hidden:
-        steps = "1 step that does" if hidden == 1 else f"{hidden} steps that do"
-        lines += ["", *wrapped(f"Add --full to see {steps} not matter here.", columns=width)]
-    if trace.command:
-        lines += ["", f"This command shows the trace again: {trace.command}"]
-    return "\n".join(lines)
-
-
-def _step_as_text(step: Step, number: int | None, changed: list[File], width: int) -> list[str]:
-    """Return the lines that describe a step, the files that it changed, and any violation."""
-    prefix = f"{step.difference.name}: " if step.differs else ""
-    name = f"{step.actor} {step.action}".strip()
-    heading = f"{prefix}{name}. {step.sentence}".rstrip()
-    lines = wrapped(heading, f"{number or '-':>3}  ", " " * 5, width)
-    for file in changed:
-        lines += wrapped(file.name_and_note, " " * 7, " " * 7, width)
-        lines += wrapped(f"in the cache: {boxed(file.cache)}", " " * 9, " " * 11, width)
-        if file.disk:
-            after_crash = " or ".join(
-                boxed(survivor.content) + (" ✗" if survivor.is_bad else "")
-                for survivor in file.disk
-            )
-            more = " or others" if file.is_sample else ""
-            lines += wrapped(f"{disk_label(file)}: {after_crash}{more}", " " * 9, " " * 11, width)
-    if step.violation:
-        lines += wrapped(f"✗ {step.violation}", " " * 5, " " * 7, width)
-    return lines

@@ -3,15 +3,23 @@
 from __future__ import annotations
 
 import argparse
-import re
 import sys
 from pathlib import Path
 
 from lychgate_tools.page import output
 from lychgate_tools.page.lessons import real_files, render
-from lychgate_tools.page.lessons.lesson import LESSONS, Lesson, in_words
+from lychgate_tools.page.lessons.lesson import LESSONS, Answer, Lesson, in_words
 from lychgate_tools.page.lessons.simulate import possible
-from lychgate_tools.ui import ExitCode, UserError, named, print_json, table, typed_lines, wrapped
+from lychgate_tools.ui import (
+    ExitCode,
+    UserError,
+    colour,
+    named,
+    print_json,
+    table,
+    typed_lines,
+    wrapped,
+)
 
 EXAMPLE = """lychgate explain --list
   lychgate explain ghost-inode
@@ -21,7 +29,9 @@ EXAMPLE = """lychgate explain --list
 On a terminal, the command waits for your guess before it shows the answer.
 
 exit codes:
-  0 the lesson was shown   3 a file cannot be written   4 the command line is wrong"""
+  0  the lesson was shown
+  3  a file cannot be written
+  4  the command line is wrong"""
 
 _BYTES_SHOWN = 40
 
@@ -59,11 +69,8 @@ def _list(as_json: bool) -> None:
     if as_json:
         print_json([{"name": lesson.name, "title": lesson.title} for lesson in LESSONS.values()])
     else:
-        print(
-            table(
-                ("lesson", "question"), [(lesson.name, lesson.title) for lesson in LESSONS.values()]
-            )
-        )
+        rows = [(lesson.name, lesson.title) for lesson in LESSONS.values()]
+        print(table(("lesson", "question"), rows))
 
 
 def _as_json(lesson: Lesson) -> dict[str, object]:
@@ -82,20 +89,30 @@ def _as_json(lesson: Lesson) -> dict[str, object]:
 
 
 def _teach(lesson: Lesson) -> None:
-    """Print the question, grade the reader's guess if there is a terminal, and print the answer."""
+    """Print the question and the answer. On a terminal, ask for a guess first, and grade it."""
     width = output.columns()
     output.say(render.question(lesson, width) + "\n")
+    guess: list[Answer] = []
     if sys.stdin.isatty() and sys.stdout.isatty():
-        print("Type the numbers of all that can happen, and press Enter: ", end="", flush=True)
-        numbers = re.findall(r"\d", next(typed_lines(), ""))
-        guess = [
-            answer
-            for number, answer in enumerate(lesson.answers, start=1)
-            if str(number) in numbers
-        ]
-        judgement = wrapped(render.judgement(lesson, guess), columns=width) if guess else []
-        output.say("\n".join([*judgement, ""]))
+        guess = _ask(lesson)
+
     output.say(render.solution(lesson, width))
+    if not guess:
+        return
+
+    mistakes = render.mistakes(lesson, guess)
+    if mistakes:
+        print(colour("\n".join(wrapped(mistakes, columns=width)), "bad"))
+    else:
+        print(colour("You are right.", "good"))
+
+
+def _ask(lesson: Lesson) -> list[Answer]:
+    """Return the answers whose numbers the reader types."""
+    print("Type the numbers of all that can happen, and press Enter: ", end="", flush=True)
+    typed = next(typed_lines(), "")
+    print()
+    return [answer for number, answer in enumerate(lesson.answers, 1) if str(number) in typed]
 
 
 def _run_on_real_files(lesson: Lesson, directory: Path, as_json: bool) -> None:

@@ -1,7 +1,7 @@
 """A trace for people: a list of steps, each with the files as they are after that step.
 
-Every source of traces, from TLC to a recorded program, builds these values, and `draw.py` and
-`figure.py` turn them into pages, text and pictures.
+Every source of traces, from TLC to a recorded program, builds these values, and `draw.py`,
+`terminal.py` and `figure.py` turn them into pages, text and pictures.
 """
 
 from __future__ import annotations

@@ -11,9 +11,10 @@ from dataclasses import replace
 from html import escape
 from pathlib import Path
 
-from lychgate_tools.page import draw, frame
+from lychgate_tools.page import draw, frame, terminal
 from lychgate_tools.page.lessons.lesson import Answer, Lesson
 from lychgate_tools.page.lessons.simulate import possible, trace_of
+from lychgate_tools.page.trace import Trace
 from lychgate_tools.ui import wrapped
 
 STYLE = draw.STYLE + Path(__file__).with_name("lesson.css").read_text(encoding="utf-8")
@@ -93,30 +94,45 @@ def question(lesson: Lesson, width: int) -> str:
     return "\n".join(lines)
 
 
-def judgement(lesson: Lesson, guess: Collection[Answer]) -> str:
-    """Compare a guess with what is possible, in the words that `lesson.js` uses as well."""
+def mistakes(lesson: Lesson, guess: Collection[Answer]) -> str:
+    """Say what is wrong with a guess, if anything, in the words that `lesson.js` uses as well."""
     missed = [answer.label for answer in _ever_possible(lesson) if answer not in guess]
     wrong = [answer.label for answer in guess if answer not in _ever_possible(lesson)]
+
     sentences = []
     if missed:
         sentences.append(f"You missed: {'; '.join(missed)}.")
     if wrong:
         sentences.append(f"This cannot happen: {'; '.join(wrong)}.")
-    return " ".join(sentences) or "You are right."
+    return " ".join(sentences)
 
 
 def solution(lesson: Lesson, width: int) -> str:
-    """Return the text that comes after the guess."""
-    lines = ["Answer:"]
+    """Return the text that comes after the guess. The answer is last, so it stays on the screen."""
+    lines = ["Step by step:", *terminal.steps(_short_trace(lesson), width, extra="THE BUG"), ""]
+
+    lines += wrapped(f"{lesson.rule} {_after_correction(lesson)}", "Rule: ", " " * 6, width)
+    for command in lesson.commands:
+        lines.append(f"See:  {command}")
+
+    lines += ["", *wrapped(lesson.question, "Answer: ", "  ", width)]
     for answer in _ever_possible(lesson):
+        number = lesson.answers.index(answer) + 1
         systems = ", ".join(name for name, answers in possible(lesson).items() if answer in answers)
         where = f" ({systems})" if systems else ""
-        lines += wrapped(f"{_sign(answer)} {answer.label}{where}", "  ", " " * 4, width)
-    lines += [draw.text(replace(trace_of(lesson), title=""), width), ""]
-    lines += wrapped(f"Rule: {lesson.rule} {_after_correction(lesson)}", columns=width)
-    if lesson.commands:
-        lines += ["", *wrapped(_SEE_ALSO, columns=width)]
-    return "\n".join(lines + [f"  {command}" for command in lesson.commands])
+        lines += wrapped(answer.label + where, f"{number:3}  ", " " * 5, width)
+    return "\n".join(lines)
+
+
+def _short_trace(lesson: Lesson) -> Trace:
+    """Return the calls of a lesson, with only those files that a power cut may damage."""
+    _start, *calls = trace_of(lesson).steps
+    steps = []
+    for step in calls:
+        files = tuple(replace(file, matters=file.has_bad_survivor) for file in step.files)
+        # The violation would only repeat the answer, with a cross that reads as "wrong".
+        steps.append(replace(step, files=files, violation=""))
+    return Trace(lesson.title, tuple(steps))
 
 
 def _sign(answer: Answer) -> str:
