@@ -196,4 +196,4 @@ def test_the_exercise_has_the_result_of_its_solution(chapter: Chapter, tmp_path:
     command = [sys.executable, "-m", "lychgate_tools.cli", "check", "--trace", exercise.model]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
     violated = exercise.verdict.removeprefix("violates ")
-    assert f"`{violated}` is violated" in done.stdout, done.stdout + done.stderr
+    assert f"{violated} is violated" in done.stdout, done.stdout + done.stderr

@@ -94,13 +94,15 @@ def test_faults_that_are_left_out_on_purpose_are_only_listed(capsys: Capture) ->
 def test_a_step_after_the_unlock_does_not_hide_an_undone_removal(capsys: Capture) -> None:
     removal = 'Mine == <<"Lock", "Copy", "FsyncCopy", "SetFlag", "Rename", "Unlock", "SetFlag">>'
     _propose(removal, "Remove <- Mine", "RemovalStays")
-    assert "got violates RemovalStays" in _failure(capsys)
+    [model] = json.loads(_failure(capsys, "--json"))["models"]
+    assert model["verdict"] == "violates RemovalStays"
 
 
 def test_a_caller_without_the_lock_counts_as_working_on_the_file(capsys: Capture) -> None:
     add = 'Mine == <<"Repair", "Write", "Fsync", "Release">>'
     _propose(add, "Add <- Mine", "OneAtATime", threads="1, 2")
-    assert "got violates OneAtATime" in _failure(capsys)
+    [model] = json.loads(_failure(capsys, "--json"))["models"]
+    assert model["verdict"] == "violates OneAtATime"
 
 
 def test_the_trace_draws_the_files_and_marks_only_the_missing_step(capsys: Capture) -> None:

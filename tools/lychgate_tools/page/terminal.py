@@ -100,7 +100,7 @@ def _contents(file: File) -> list[str]:
 
 
 def _two_columns(left: str, details: Sequence[str], margin: str, width: int) -> list[str]:
-    """Indent the details by `margin`, and put `left` into that margin, or above if it is too long."""
+    """Indent the details by `margin`, and put `left` beside them, or above if it is too long."""
     lines = []
     for detail in details:
         if detail:
