@@ -126,7 +126,9 @@ def test_narrow_and_plain(
     words = [task_id] if action == "show" else []
     assert main(["dead", action, target, *words]) == ExitCode.OK
     out = capsys.readouterr().out
-    assert "\x1b" not in out and all(len(line) <= 40 for line in out.splitlines()), out
+    assert "\x1b" not in out
+    # A long id stays in one piece, so that the operator can copy it.
+    assert all(len(line) <= 40 or len(line.split()) == 1 for line in out.splitlines()), out
 
 
 def test_a_locale_without_the_character(tmp_path: Path) -> None:

@@ -41,7 +41,9 @@ def test_control_characters_are_escaped() -> None:
 def test_long_text_is_wrapped_where_there_are_columns(monkeypatch: pytest.MonkeyPatch) -> None:
     """A pipe has no width, so lines are not wrapped there."""
     text = "word " * 20 + "x" * 50
-    assert all(len(line) <= 40 for line in ui.wrapped(text, "  ", "    ", columns=40))
+    lines = ui.wrapped(text, "  ", "    ", columns=40)
+    assert all(len(line) <= 40 or len(line.split()) == 1 for line in lines)
+    assert " ".join(lines).split() == text.split(), "a word was split, and cannot be copied"
     monkeypatch.delenv("COLUMNS", raising=False)
     assert ui.wrapped(text, stream=io.StringIO()) == [text]
 
@@ -106,3 +108,22 @@ def test_json_is_valid_in_every_locale(encoding: str, monkeypatch: pytest.Monkey
     monkeypatch.setattr("sys.stdout", out)
     ui.print_json(value)
     assert json.loads(written.getvalue().decode("utf-8")) == value
+
+
+def test_values_are_aligned_and_wrap_below_themselves(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("COLUMNS", "20")
+    rows = [("not run", "one, two, three"), ("", "four"), ("see", "five")]
+    assert ui.labelled(rows) == [
+        "not run: one, two,",
+        "         three",
+        "         four",
+        "see:     five",
+    ]
+
+
+def test_the_colour_of_a_verdict_takes_up_no_columns(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("COLUMNS", "20")
+    monkeypatch.setenv("TERM", "xterm")
+    monkeypatch.delenv("NO_COLOR", raising=False)
+    monkeypatch.setattr("sys.stdout.isatty", lambda: True)
+    assert ui.verdict(ui.Status.FAILED, "1 of 20 runs") == "\x1b[31mFAILED\x1b[0m: 1 of 20 runs"
