@@ -8,7 +8,7 @@
     postgres_claims.py  a task store on PostgreSQL whose workers claim their tasks
     plain_sqlite.py     a key-value store and a plain queue on SQLite
     rage_adapter.rb     an adapter for the disk backend in your own copy of Rage
-    third_party/        adapters for the stores in docs/results.md
+    third_party/        adapters for the stores in docs/reference/results.md
 
 Each log has one line for each change, with a CRC in front, and is fsynced before the call returns.
 A torn line is cut off or skipped. The logs never shrink.

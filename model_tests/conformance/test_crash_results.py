@@ -14,7 +14,7 @@ from harness.needs import needs_strace
 
 pytestmark = pytest.mark.slow
 
-PAGE = Path(__file__).parents[2] / "docs" / "crash-results.md"
+PAGE = Path(__file__).parents[2] / "docs/reference/crash-results.md"
 
 
 def test_the_page_and_the_script_have_the_same_programs() -> None:

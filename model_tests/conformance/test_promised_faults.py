@@ -1,4 +1,4 @@
-"""The suite injects every fault that the table of kinds in docs/backends.md promises.
+"""The suite injects every fault that the table of kinds in docs/how-to/backends.md promises.
 
 Each promise has a mutant. A scenario runs under the kind of the promise and all weaker kinds, and
 the mutant must fail with the promised fault and in no run without it.
@@ -21,7 +21,7 @@ from lychgate_conformance.mutants import catalogue
 from lychgate_conformance.plan import sweeps
 from lychgate_conformance.suite import opened
 
-GUIDE = Path(__file__).parents[2] / "docs" / "backends.md"
+GUIDE = Path(__file__).parents[2] / "docs/how-to/backends.md"
 
 
 class Promise(NamedTuple):

@@ -1,4 +1,4 @@
-"""Every conversation in docs/protocol.md really happens, and the page's adapter passes."""
+"""Every conversation in docs/reference/protocol.md really happens, and its adapter passes."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from lychgate_conformance import Capabilities, Options, Target, run
 from lychgate_conformance.adapter.schema import load
 from lychgate_conformance.report.text import as_text
 
-PAGE = Path(__file__).parents[2] / "docs" / "protocol.md"
+PAGE = Path(__file__).parents[2] / "docs/reference/protocol.md"
 TEXT = PAGE.read_text(encoding="utf-8")
 TALKS = re.findall(r"^```protocol\n(.*?)^```$", TEXT, re.MULTILINE | re.DOTALL)
 QUEUE = "examples.sqlite_queue:SqliteQueue"

@@ -1,7 +1,7 @@
 """The adapter for Rage makes only the calls that Rage makes.
 
 CI has no copy of Rage, so a backend that only prints its calls takes its place here. These tests
-say nothing about Rage itself, on which docs/results.md was measured by hand.
+say nothing about Rage itself, on which docs/reference/results.md was measured by hand.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""docs/results.md shows its data, and a new measurement keeps the rest of the page."""
+"""docs/reference/results.md shows its data, and a new measurement keeps the rest of the page."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tools.programs import parse
 
 pytestmark = pytest.mark.slow
 
-PAGE = Path(__file__).parents[2] / "docs" / "results.md"
+PAGE = Path(__file__).parents[2] / "docs/reference/results.md"
 PASSED = Outcome("passed", "", runs=7)
 LOST = Outcome("failed", "", bug=Bug("lost", "the task 'a' is lost", ""))
 

@@ -1,4 +1,4 @@
-"""The adapters for other people's stores work, and each describes itself for docs/results.md."""
+"""The adapters for other people's stores work, and each describes itself for the results page."""
 
 from __future__ import annotations
 

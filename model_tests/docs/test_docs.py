@@ -28,8 +28,9 @@ from lychgate.backend import Backend
 from tools.programs import PROGRAM_OF, PROGRAMS, executable, parse
 
 ROOT = Path(__file__).parents[2]
-PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted((ROOT / "docs").glob("*.md"))]
-CHAPTERS = sorted((ROOT / "docs" / "how-it-works").glob("*.md"))  # Their blocks are excerpts.
+PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", ROOT / "docs/README.md"]
+PAGES += sorted(ROOT.glob("docs/*/*.md"))
+CHAPTERS = sorted(ROOT.glob("docs/explanation/how-it-works/*.md"))  # Their blocks are excerpts.
 FENCE = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 NOT_RUN = re.compile(r"<!-- not run by the tests: [^>]{5,} -->\s*\Z")
 NOT_RUN_LINE = re.compile(r"# not run by the tests: .{5,}")
@@ -79,7 +80,7 @@ def commands(block: Block) -> list[tuple[str, list[str]]]:
 def _examples() -> Iterator[object]:
     """Yield each list of blocks that one test runs, with its marks.
 
-    A newcomer reads the README and the quick start first, so only the other pages count as slow.
+    A newcomer reads the README and runs a queue first, so only the other pages count as slow.
     The examples of the README are independent, so a system skips only those that it cannot run.
     """
     readme, *other_pages = PAGES
@@ -87,7 +88,7 @@ def _examples() -> Iterator[object]:
         marks = [needs_injector] if "$ lychgate conform" in block.text else []
         yield pytest.param([block], marks=marks, id=f"{readme.name}:{block.line}")
     for page in other_pages:
-        marks = [] if page.name == "quickstart.md" else [pytest.mark.slow]
+        marks = [] if page.name == "first-queue.md" else [pytest.mark.slow]
         yield pytest.param(blocks(page), marks=marks, id=page.name)
 
 
@@ -229,7 +230,9 @@ def _text(name: str) -> str:
 
 
 def test_the_guide_for_authors_quotes_the_contract() -> None:
-    assert inspect.getsource(Backend).removeprefix("@runtime_checkable\n") in _text("backends.md")
+    assert inspect.getsource(Backend).removeprefix("@runtime_checkable\n") in _text(
+        "how-to/backends.md"
+    )
 
 
 def _counters() -> set[str]:
@@ -247,7 +250,7 @@ def _counters() -> set[str]:
 
 def test_the_table_of_counters_is_complete() -> None:
     """The operator's guide lists every counter under its real name, and no others (D33)."""
-    table = _text("operator.md").partition("| counter |")[2].partition("\n\n")[0]
+    table = _text("how-to/operator.md").partition("| counter |")[2].partition("\n\n")[0]
     rows = re.findall(r"(?m)^\| ((?:`\w+`(?:, )?)+) \|", table)
     names = [name for row in rows for name in re.findall(r"`(\w+)`", row)]
     assert len(names) == len(set(names)), "a counter stands twice"
@@ -256,7 +259,7 @@ def test_the_table_of_counters_is_complete() -> None:
 
 def test_counters_have_their_documented_names(tmp_path: Path) -> None:
     """The table contains the counters that a real queue reports when its store fails (D33)."""
-    documented = set(re.findall(r"`(\w+)`", _text("operator.md")))
+    documented = set(re.findall(r"`(\w+)`", _text("how-to/operator.md")))
 
     class Failing(Disk):
         def remove_task(self, task_id: str) -> None:

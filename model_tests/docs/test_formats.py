@@ -1,4 +1,4 @@
-"""The engine decodes each example of docs/formats.md, and encodes it to the same bytes."""
+"""Each example in docs/reference/formats.md decodes, and encodes back to the same bytes."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from lychgate.disk.format import (
 )
 from lychgate.records import ERROR_TEXT_MAX, JSON, Undecodable
 
-PAGE = (Path(__file__).parents[2] / "docs" / "formats.md").read_text(encoding="utf-8")
+PAGE = (Path(__file__).parents[2] / "docs/reference/formats.md").read_text(encoding="utf-8")
 
 
 def examples(kind: str) -> list[str]:

@@ -26,7 +26,7 @@ ROOT = Path(__file__).parents[2]
 
 def test_the_pages_say_nothing_that_html_takes_for_a_tag() -> None:
     """`<br>` in tables is the only tag that a page may hold."""
-    for page in [ROOT / "README.md", *(ROOT / "docs").glob("*.md")]:
+    for page in [ROOT / "README.md", ROOT / "docs/README.md", *ROOT.glob("docs/*/*.md")]:
         text = re.sub(r"(?ms)^```.*?^```$|`[^`]*`", "", page.read_text(encoding="utf-8"))
         assert not set(re.findall(r"</?[a-zA-Z][^>\n]*>", text)) - {"<br>"}, page.name
 
@@ -36,7 +36,7 @@ def test_the_reference_lists_exactly_the_public_names() -> None:
     public = [
         f"{package}.{name}" for package in packages for name in import_module(package).__all__
     ]
-    listed = API_ENTRY.findall((ROOT / "docs" / "api.md").read_text(encoding="utf-8"))
+    listed = API_ENTRY.findall((ROOT / "docs/reference/api.md").read_text(encoding="utf-8"))
     assert sorted(name for name, _ in listed) == sorted(public)
 
 
@@ -116,7 +116,13 @@ def check_that_pages_fit_the_screen(width: int, scheme: str, site: Path, browser
     browser.resize(width, 800)
     features = [{"name": "prefers-color-scheme", "value": scheme}]
     browser.call("Emulation.setEmulatedMedia", features=features)
-    for page in ("index", "docs/guide", "docs/api", "guarantees", "lesson-in-place-rewrite"):
+    for page in (
+        "index",
+        "docs/how-to/task-queue",
+        "docs/reference/api",
+        "guarantees",
+        "lesson-in-place-rewrite",
+    ):
         browser.open(site / f"{page}.html", f"?{width}{scheme}")
         html = "document.documentElement"
         assert browser.js(f"{html}.scrollWidth - {html}.clientWidth") <= 0, page
@@ -128,7 +134,7 @@ def check_that_pages_fit_the_screen(width: int, scheme: str, site: Path, browser
 def check_that_no_line_of_code_wraps(chapter: Chapter, site: Path, browser: Browser) -> None:
     """On a laptop, each line of each step's excerpts is one line high."""
     browser.resize(1280, 800)
-    browser.open(site / f"docs/how-it-works/{chapter.name}.html", "?laptop")
+    browser.open(site / f"docs/explanation/how-it-works/{chapter.name}.html", "?laptop")
     browser.js("document.querySelectorAll('.panel').forEach((it) => it.classList.add('current'))")
     lines = "[...document.querySelectorAll('.excerpt > .lines > *')]"
     assert len(set(browser.js(f"{lines}.map((line) => line.offsetHeight)")) - {0}) == 1
@@ -137,7 +143,7 @@ def check_that_no_line_of_code_wraps(chapter: Chapter, site: Path, browser: Brow
 def check_each_switch(chapter: Chapter, site: Path, browser: Browser) -> None:
     """A reader on a phone goes from step to step, and flips each switch on and off again."""
     browser.resize(390, 800)
-    browser.open(site / f"docs/how-it-works/{chapter.name}.html")
+    browser.open(site / f"docs/explanation/how-it-works/{chapter.name}.html")
     stepper = f"""document.querySelector('.stepper[aria-label="{chapter.title}"]')"""
     panel = f"{stepper}.querySelector(':scope > .panels > .current')"
     shown = f"[...{panel}.querySelectorAll('svg.files')].filter((it) => it.checkVisibility())"

@@ -40,7 +40,7 @@ def test_three_packages_and_nothing_else(wheel: Path) -> None:
     shipped = {name for name in names if name.startswith("lychgate_tools/_spec/")}
     suite = {name for name in names if name.startswith("lychgate_conformance/")}
     assert {it.rpartition(".")[2] for it in suite}.isdisjoint({"c", "mjs", "rb"})
-    assert "lychgate_conformance/docs/protocol.md" in suite
+    assert "lychgate_conformance/docs/reference/protocol.md" in suite
     spec = Spec(ROOT / "spec")
     for path in (*spec.paths().values(), *spec.configs().values()):
         assert f"lychgate_tools/_spec/{path.relative_to(spec.root)}" in shipped

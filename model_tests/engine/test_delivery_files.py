@@ -28,7 +28,7 @@ from lychgate.delivery.format import (
 )
 from lychgate.disk.os_fs import OsFs
 
-FORMATS = (Path(__file__).parents[2] / "docs" / "formats.md").read_text(encoding="utf-8")
+FORMATS = (Path(__file__).parents[2] / "docs/reference/formats.md").read_text(encoding="utf-8")
 
 
 def test_life_on_real_files(tmp_path: Path) -> None:
@@ -202,7 +202,7 @@ def test_invalid_arguments_are_rejected(tmp_path: Path) -> None:
 
 
 def test_format_page() -> None:
-    """The sizes and magic bytes in docs/formats.md are those that the engine writes (L2, L10)."""
+    """The sizes and magic bytes in docs/reference/formats.md match the engine (L2, L10)."""
     assert f"| {OVERHEAD_BYTES - 4} + n | 4 |" in FORMATS, "the end of a record"
     for name, size in (("item", ITEM_BYTES), ("claim", CLAIM_BYTES)):
         [body] = re.findall(rf"(?m)^\| \d \| {name} \| (.*) \|$", FORMATS)

@@ -131,7 +131,8 @@ CALLS: dict[str, Callable[[Disk], object]] = {
 
 @pytest.mark.skipif(
     sys.version_info[:2] == (3, 14),
-    reason="in Python 3.14, a signal can make `with` keep its lock; see docs/guide.md, or use 3.15",
+    reason="in Python 3.14, a signal can make `with` keep its lock; "
+    "see docs/how-to/task-queue.md, or use 3.15",
 )
 @pytest.mark.parametrize("name", CALLS)
 def test_all_threads_can_go_on_after_a_signal(tmp_path: Path, name: str) -> None:

@@ -64,7 +64,7 @@ def test_the_results_page_gets_a_finding_from_the_command() -> None:
 
 
 def test_the_published_race_happens_without_the_suite(postgres: SqlServer) -> None:
-    """If a new release of procrastinate fails this test, update docs/results.md."""
+    """If a new release of procrastinate fails this test, update docs/reference/results.md."""
     program = EXAMPLES / "third_party" / "procrastinate_race.py"
 
     output = subprocess.check_output([sys.executable, program, postgres.new_schema()], text=True)

@@ -1,4 +1,4 @@
-"""The tables of the crash handbook agree with docs/litmus.json and with the file-system models."""
+"""The tables of the crash handbook agree with litmus.json and with the file-system models."""
 
 from __future__ import annotations
 
@@ -15,21 +15,23 @@ from lychgate_tools.ui import ExitCode
 pytestmark = pytest.mark.slow
 
 DOCS = Path(__file__).parents[2] / "docs"
-MEASURED = page.read(DOCS / "litmus.md")
+MEASURED = page.read(DOCS / "reference/litmus.md")
 
 
 def test_the_tables_are_up_to_date() -> None:
-    """If this fails, run `./dev litmus --handbook docs/crash-handbook.md` (F1)."""
-    handbook = (DOCS / "crash-handbook.md").read_text(encoding="utf-8")
+    """If this fails, run `./dev litmus --handbook docs/explanation/crash-handbook.md` (F1)."""
+    handbook = (DOCS / "explanation/crash-handbook.md").read_text(encoding="utf-8")
     assert rewritten(handbook, MEASURED) == handbook
 
 
 def test_the_page_is_made_of_its_data() -> None:
-    """docs/litmus.md is rendered from the measurements, for every program that the handbook cites.
+    """litmus.md is rendered from the measurements, for every program that the handbook cites.
 
     See requirement F1.
     """
-    assert (DOCS / "litmus.md").read_text(encoding="utf-8") == page.render(MEASURED, PROGRAMS)
+    assert (DOCS / "reference/litmus.md").read_text(encoding="utf-8") == page.render(
+        MEASURED, PROGRAMS
+    )
 
 
 def test_every_expected_state_is_possible() -> None:
@@ -45,7 +47,6 @@ def test_every_expected_state_is_possible() -> None:
 
 def test_the_command(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """The command writes only between the two markers, and rejects a page that lacks them."""
-    page.write(tmp_path / "litmus.md", MEASURED, PROGRAMS)
     handbook = tmp_path / "handbook.md"
     handbook.write_text(f"before\n{BEGIN}\nold\n{END}\nbehind\n", encoding="utf-8")
     assert dev(["litmus", "--handbook", str(handbook)]) == ExitCode.OK

@@ -1,4 +1,4 @@
-"""The processes that run a backend behind the adapter protocol of docs/protocol.md.
+"""The processes that run a backend behind the adapter protocol of docs/reference/protocol.md.
 
 worker           is one adapter process, as the suite sees it
 launch           turns a forked child into that process

@@ -15,6 +15,6 @@ A *moment*, usually called `at`, is a length of the log of micro-ops. A change i
 means durable, or lost by a failed sync. A *cut* is one power cut: a moment and the changes that are
 lost. A *report* is an acknowledgement that the program has given.
 
-The rules are those of docs/crash-handbook.md. Nothing here knows the engine, so recordings of any
-program can be used.
+The rules are those of docs/explanation/crash-handbook.md. Nothing here knows the engine, so
+recordings of any program can be used.
 """

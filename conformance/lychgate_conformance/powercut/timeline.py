@@ -1,7 +1,7 @@
 """The persistence order of a run: when each change is durable, and which other changes it needs.
 
 A crash may lose any change that is not durable yet, together with all changes that need it. These
-are the rules of docs/crash-handbook.md, and each takes one pass through the log:
+are the rules of docs/explanation/crash-handbook.md, and each takes one pass through the log:
 
   * On every file system, a version of a page needs the version before it.
   * Under `portable` nothing else is ordered, and a sync forces only its own file or directory.

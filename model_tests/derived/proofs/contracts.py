@@ -91,7 +91,7 @@ def log_stays_within_reserve(
 def admitted_log_has_room(limits: Capacity, log: Fill, worst: Fill, size: int) -> bool:
     """Check that a log within an admitted worst case takes any record that changes an item.
 
-    A claim has 60 bytes, and a quarantine has 40 besides its reason (docs/formats.md).
+    A claim has 60 bytes, and a quarantine has 40 besides its reason (docs/reference/formats.md).
 
     pre: _is_within(limits, log, worst)
     pre: 1 <= size <= max(60, 40 + min(limits.max_payload_bytes, 4096))

@@ -1,6 +1,6 @@
 """Encodes and parses the records and the manifest of the delivery queue. It does no I/O.
 
-A record has these fields, in little-endian order. docs/formats.md has the same table.
+A record has these fields, in little-endian order. docs/reference/formats.md has the same table.
 
      0  4  "LGDQ"                      16  8  event number: 1, 2, 3, … in its generation
      4  1  version, 1                  24  4  length of the body, n

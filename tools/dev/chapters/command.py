@@ -1,4 +1,4 @@
-"""`./dev chapters` writes the chapters of docs/how-it-works, with their excerpts and pictures.
+"""`./dev chapters` writes the chapters and pictures in docs/explanation/how-it-works.
 
 Run it after a change of the core, of DeadLetter.tla, or of the texts in tools/dev/chapters/text.
 It runs TLC and Hypothesis again only for the evidence that is out of date.

@@ -13,7 +13,7 @@ from lychgate_tools.page import draw
 from lychgate_tools.page.figure import describe, figure
 from lychgate_tools.page.trace import Excerpt, Step, Trace
 
-FOLDER = "docs/how-it-works"
+FOLDER = "docs/explanation/how-it-works"
 _GENERATED = "<!-- `./dev chapters` makes this page from tools/dev/chapters/text/{}.toml. -->"
 _OPERATORS = """## The operators in these steps
 
@@ -96,7 +96,7 @@ def _code(excerpt: Excerpt) -> Iterator[str]:
     """Yield a link to the lines that matter, and then the excerpt."""
     path = PurePosixPath(excerpt.path)
     line = min(excerpt.marked or excerpt.removed or {excerpt.first})
-    yield f"[`{path.name}`, line {line}](../../{path}#L{line}):"
+    yield f"[`{path.name}`, line {line}](../../../{path}#L{line}):"
     is_diff = bool(excerpt.removed or excerpt.added)
     signs = {"removed": "- ", "added": "+ ", "plain": "  "} if is_diff else {}
     lines = [f"{signs.get(kind, '')}{text}".rstrip() for kind, _, text in draw.lines_of(excerpt)]
@@ -146,7 +146,7 @@ def _exercise(exercise: Exercise) -> Iterator[str]:
     yield "## Exercise"
     yield exercise.task
     yield (
-        f"Edit [`{path}`](../../{path}), guess what TLC will say, and then run "
+        f"Edit [`{path}`](../../../{path}), guess what TLC will say, and then run "
         f"`lychgate check --trace {exercise.model}`. Afterwards, `git restore spec` undoes your "
         "change."
     )

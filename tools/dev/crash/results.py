@@ -1,4 +1,4 @@
-"""`./dev crash-results` repeats the rows of docs/crash-results.md, which `rows.toml` describes.
+"""`./dev crash-results` repeats the rows of docs/reference/crash-results.md from `rows.toml`.
 
 Each row installs its package in a directory of its own, runs `lychgate crash` in a new directory,
 and compares the exit code and the finding with those of the page. The packages are other people's

@@ -10,8 +10,8 @@
     driver        tests one file system, in a process and a mount namespace of its own
     jobs          starts the drivers, collects their results, and always ends them
     judge         compares the real states with those that the file-system models allow
-    report, page  print the results, and write docs/litmus.md
-    handbook      writes the tables of docs/crash-handbook.md
+    report, page  print the results, and write docs/reference/litmus.md
+    handbook      writes the tables of docs/explanation/crash-handbook.md
     command       reads the command line
 
 Nothing outlives a driver: its mounts are in its own namespace, loop devices detach at their last

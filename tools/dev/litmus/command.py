@@ -54,7 +54,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--handbook",
         metavar="FILE",
         type=Path,
-        help="update the tables of this page from litmus.json next to it",
+        help="update the tables of this page from docs/reference/litmus.json",
     )
 
 
@@ -102,9 +102,9 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _handbook(path: Path) -> int:
-    """Update the tables of the crash handbook at `path` from the measurements next to it."""
+    """Update the tables of the crash handbook at `path` from the checkout's measurements."""
     try:
-        measured = page.read(path.with_name("litmus.md"))
+        measured = page.read(Path(__file__).parents[3] / "docs/reference/litmus.md")
         path.write_text(rewritten(path.read_text(encoding="utf-8"), measured), encoding="utf-8")
     except OSError as error:
         raise UserError(f"cannot update {path}: {error.strerror}: {error.filename}") from error

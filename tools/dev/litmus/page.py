@@ -23,7 +23,7 @@ Data = dict[str, Any]
 
 _INTRODUCTION = """# What real file systems leave after a crash
 
-<!-- Written by `./dev litmus --write docs/litmus.md`; do not edit. -->
+<!-- Written by `./dev litmus --write docs/reference/litmus.md`; do not edit. -->
 
 A litmus program is a short list of file operations. Each one ran on a real file system, on a block
 device that recorded every write and flush. From that record we built the disk images that a power
@@ -33,10 +33,10 @@ cut may leave, mounted them, and read their files.
   hundred NULs. `g=f` means that g is a second name of f. A `z` is old data of another file.
 - **Mounts** counts the images that were mounted, and **seen** the different states after the last
   step of each program.
-- **Outside** counts the states that our [file-system model](../spec/file-system/README.md)
+- **Outside** counts the states that our [file-system model](../../spec/file-system/README.md)
   does not allow. It must be 0.
 - A state that we have not seen may still occur, because the search is bounded.
-- This page shows the programs of the [crash handbook](crash-handbook.md), and
+- This page shows the programs of the [crash handbook](../explanation/crash-handbook.md), and
   [litmus.json](litmus.json) contains all programs. To run one on your kernel, use
   `./dev litmus replace-no-fsync --full`.
 """

@@ -1,1 +1,1 @@
-"""`./dev results` tests the stores of other projects and writes docs/results.md."""
+"""`./dev results` tests the stores of other projects and writes docs/reference/results.md."""

@@ -1,4 +1,4 @@
-"""`./dev results` tests the stores of other projects, and writes docs/results.md."""
+"""`./dev results` tests the stores of other projects, and writes docs/reference/results.md."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from lychgate_tools.ui import ExitCode, Progress, named, print_json
 
 EXAMPLE = """./dev results --store diskcache_store:Full
   ./dev results --store pgqueuer==0.25.0
-  ./dev results --write docs/results.md --jobs 2
+  ./dev results --write docs/reference/results.md --jobs 2
 
 `--write` puts the data into a JSON file next to the page, and generates the page's last part
 from it. Stores that were not measured stay as they are. A bug in a store does not fail this

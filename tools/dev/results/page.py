@@ -1,4 +1,4 @@
-"""The last part of docs/results.md, which is generated from docs/results.json.
+"""The last part of docs/reference/results.md, which is generated from docs/reference/results.json.
 
 `./dev results --write` replaces the stores that it has measured. That part depends only on the data
 and on the descriptions in the adapters.
@@ -21,7 +21,7 @@ from dev.results.stores import KINDS, SCENARIO, Bug, Measured, Outcome, store_na
 from examples.third_party import Peer, all_stores, spec
 from lychgate_conformance.report.text import sentence
 
-MARKER = "<!-- `./dev results --write docs/results.md` writes the rest of this page. -->"
+MARKER = "<!-- `./dev results --write docs/reference/results.md` writes the rest of this page. -->"
 _RELEASES = """## A release and its fix
 
 These projects found and fixed the following bugs without us, so they show whether the suite can
@@ -36,15 +36,15 @@ task `r`. "Nothing found" is no proof, and the whole suite tries much more.
 
 - The suite looked for any loss of an acknowledged change. Several settings accept such a loss in
   return for speed, so a finding need not be a bug.
-- The power cuts follow the [file-system model](crash-handbook.md) of ext4. No kill and no failed
-  system call came before them.
+- The power cuts follow the [file-system model](../explanation/crash-handbook.md) of ext4. No kill
+  and no failed system call came before them.
 - For a server, it is the server that is killed, and the table gives the server's version.
 - [results.json](results.json) has the command for every cell. The commands work in a clone, after
   `./dev results` has installed the packages. You must install the servers yourself.
 """
 _ADAPTERS = """### What the adapters do
 
-The suite calls each store through an [adapter](../conformance/examples/third_party/__init__.py),
+The suite calls each store through an [adapter](../../conformance/examples/third_party/__init__.py),
 which may have bugs too.
 """
 _EFFECTS = {

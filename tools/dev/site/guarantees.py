@@ -40,8 +40,9 @@ aria-label="Narrow the table down"></p>
 <thead><tr><th scope="col">after a power cut</th>{heads}</tr></thead>
 {"".join(rows)}</table></div>
 <p><code>./dev litmus</code> has measured this, and another page lists
-<a href="docs/litmus.html">all its programs and states</a>. The rules that follow from them are
-in the <a href="docs/crash-handbook.html#the-rules">crash handbook</a>.</p>
+<a href="docs/reference/litmus.html">all its programs and states</a>.
+The rules that follow from them are
+in the <a href="docs/explanation/crash-handbook.html#the-rules">crash handbook</a>.</p>
 <script>
 document.getElementById("narrow").addEventListener("input", (event) => {{
   const wanted = event.target.value.toLowerCase().split(/\\s+/);
@@ -76,7 +77,7 @@ def _cells(
 <p>Before: {escape(describe_state(program.files))}</p><ol>{calls}</ol>
 <p><strong class="bad">⚡ The power fails.</strong> On {escape(system)}, {source} these states:</p>
 <ul>{states_left}</ul><p>Try it: <code>./dev litmus {expectation.program}</code> ·
-<a href="docs/litmus.html#{expectation.program}">evidence</a></p></div></td>"""
+<a href="docs/reference/litmus.html#{expectation.program}">evidence</a></p></div></td>"""
 
 
 _BYTES = {"a": "old", "b": "new", "c": "newer", ".": "NUL", "w": "old", "z": "foreign"}

@@ -21,8 +21,8 @@ from lychgate_tools.page import draw
 from lychgate_tools.page.lessons import render
 from lychgate_tools.page.lessons.lesson import LESSONS
 
-API_ENTRY = re.compile(r"(?m)^- \[`([\w.]+)`\]\(\.\./(.*)\)$")
-"""A line of docs/api.md that stands for the documentation of one public name."""
+API_ENTRY = re.compile(r"(?m)^- \[`([\w.]+)`\]\(\.\./\.\./(.*)\)$")
+"""A line of docs/reference/api.md that stands for the documentation of one public name."""
 
 _PAGES = ("*.md", "docs/**/*.md", "spec/README.md", "spec/*/README.md", "model_tests/README.md")
 _LINK = re.compile(r"\]\(([\w./-]+)(#[\w-]+)?\)")
@@ -37,12 +37,12 @@ def site_sources() -> dict[str, str]:
     """Return the text of every file that Sphinx reads, by its relative path."""
     pages = _read(_PAGES)
     pages |= {f"{markdown.FOLDER}/{chapter.name}.md": _chapter(chapter) for chapter in chapters()}
-    pages["docs/api.md"] = API_ENTRY.sub(
-        lambda entry: _autodoc(*entry.groups()), pages["docs/api.md"]
+    pages["docs/reference/api.md"] = API_ENTRY.sub(
+        lambda entry: _autodoc(*entry.groups()), pages["docs/reference/api.md"]
     )
     pages["README.md"] += _navigation(pages["docs/README.md"])
 
-    files = _read(["docs/images/*"]) | _teaching_pages()
+    files = _read(["docs/explanation/images/*"]) | _teaching_pages()
     for name, text in pages.items():
         files |= _with_linked_files(name, text)
     own_style = Path(__file__).with_name("widgets.css").read_text(encoding="utf-8")
@@ -84,7 +84,7 @@ def _autodoc(name: str, path: str) -> str:
     else:
         lines = [f".. autoclass:: {name}", ":members:", ":undoc-members:"]
         lines.append(":inherited-members: tuple, int, str")  # Their own methods are left out.
-    return _directive("eval-rst", "\n   ".join(lines)) + f"\nSource: [`{path}`](../{path})\n"
+    return _directive("eval-rst", "\n   ".join(lines)) + f"\nSource: [`{path}`](../../{path})\n"
 
 
 def _navigation(index: str) -> str:
@@ -93,7 +93,7 @@ def _navigation(index: str) -> str:
         "Learn": [f"{markdown.FOLDER}/README", f"{markdown.FOLDER}/*", "lessons", "guarantees"]
     }
     for section in index.split("\n## ")[1:]:
-        names = re.findall(r"\]\(([\w-]+)\.md\)", section)
+        names = re.findall(r"\]\(([\w-]+/[\w-]+)\.md\)", section)
         groups[section.partition("\n")[0]] = [f"docs/{name}" for name in names]
     groups["Specification"] = ["spec/README", "spec/*/README"]
     groups["Project"] = ["docs/README", "CONTRIBUTING", "model_tests/README"]
@@ -106,7 +106,7 @@ def _navigation(index: str) -> str:
 def _teaching_pages() -> dict[str, str]:
     """Return the pages that are computed from the lessons and from the measured file systems."""
     contents = "\n".join([":titlesonly:", "", *(f"lesson-{name}" for name in LESSONS)])
-    table = _raw(guarantees.table(ROOT / "docs" / "litmus.md"))
+    table = _raw(guarantees.table(ROOT / "docs/reference/litmus.md"))
     pages = {
         "lessons.md": f"# Lessons\n\n{_ABOUT_LESSONS}\n{_directive('toctree', contents)}",
         "guarantees.md": f"# What your file system guarantees\n{table}",
