@@ -16,6 +16,7 @@ from typing import NamedTuple
 from lychgate_conformance.crashes import violation_of
 from lychgate_conformance.errors import NotTested
 from lychgate_conformance.finding import Cause, Kind, Trigger
+from lychgate_conformance.linearizability import Call
 from lychgate_conformance.pool import processors
 from lychgate_conformance.runner import ending, running
 from lychgate_conformance.scenario import Operations, Scenario, parse_operations
@@ -47,6 +48,7 @@ def _phase(in_turn: str, at_once: str) -> Phase:
     return Phase(parse_operations(in_turn), parse_operations(at_once))
 
 
+_PREVIOUS_OWNER = 4
 _CLAIMS = "pending 2/pending 3/pending"
 _TICKS = "tick 2/tick 3/tick"
 _OWNED = "task:a 4/tick 4/pending"
@@ -81,10 +83,16 @@ def try_race(backend: BackendUnderTest, name: str) -> Trial:
     with running(backend, Scenario(())) as runner:
         runner.do(_OPENING)
         for _ in range(_ROUNDS):
+            start = len(runner.run.history)
             for phase in race.phases:
                 runner.do(phase.in_turn)
                 runner.at_once(phase.at_once)
             runner.do(_END_OF_ROUND)
+
+            # Not every store frees a task in every state. Each further round would then leave a
+            # task that may or may not have been removed, and double the states of the model.
+            if not any(map(_is_winning_claim, runner.run.history[start:])):
+                break
         runner.do(ending(backend))
 
     violation = violation_of(backend, runner.run, new_store(backend))
@@ -100,6 +108,12 @@ def try_race(backend: BackendUnderTest, name: str) -> Trial:
     finding = finding_of(backend, runner.run, violation, Kind.PAUSE, name)
     cause = Cause(Trigger.RACE, f"Workers 1 to 3 compete at the same moment for {race.state}.")
     return Trial(runner.run, [replace(finding, cause=cause, scenario=None)])
+
+
+def _is_winning_claim(call: Call) -> bool:
+    """Tell whether a call has given a task to one of the competing workers."""
+    is_competitor = call.operation.worker != _PREVIOUS_OWNER
+    return is_competitor and call.method == "pending_tasks" and call.returned and bool(call.result)
 
 
 def _without_overlaps(race: Race) -> Scenario:

@@ -12,7 +12,9 @@ import pytest
 
 from lychgate_conformance import Kind, Options, Target, run
 from lychgate_conformance.mutants import catalogue
+from lychgate_conformance.races import try_race
 from lychgate_conformance.report.text import as_text
+from lychgate_conformance.suite import opened
 from lychgate_tools.sql_server import missing_server, server_for
 
 BACKEND = "examples.postgres_claims:PostgresClaims"
@@ -44,3 +46,13 @@ def test_a_bug_that_shows_in_turn_is_not_called_a_race() -> None:
     with catalogue()["close-keeps-claims"].running() as program:
         report = run(Target(program), Options(scenario="race-released", shrinks=False))
     assert [finding.kind for finding in report.findings] == [Kind.CALLS]
+
+
+def test_a_race_ends_if_the_store_does_not_free_the_task() -> None:
+    """With ids of the store's own, each further round would double the work of the judge."""
+    capabilities = {"close_frees": False, "caller_ids": False, "atomic_handoff": False}
+    with catalogue()["close-keeps-claims"].running() as program:
+        with opened(Target(program, capabilities)) as backend:
+            trial = try_race(backend, "race-released")
+    assert trial.findings == []
+    assert [call.method for call in trial.run.history].count("add_task") == 1
