@@ -8,7 +8,7 @@ failures.
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
@@ -97,6 +97,37 @@ class SuggestedFix:
     """The number of those states that fail for another cause."""
 
 
+class Event(NamedTuple):
+    """One row of a counterexample."""
+
+    worker: int | None
+    """The worker that acts, or None for what happens to all, such as a power cut."""
+    action: str
+    outcome: str = ""
+    remark: str = ""
+    """What was expected instead, if the outcome is wrong."""
+    is_fault: bool = False
+
+
+_GAP = Event(None, "calls omitted")
+
+
+def abridged(events: Sequence[Event], limit: int) -> tuple[Event, ...]:
+    """Keep `limit` events from both ends of a history, all faults, and the wrong outcome."""
+    head = limit // 4
+    middle = range(head, len(events) - (limit - head))
+    if len(middle) < 2:  # The line for a gap would save nothing.
+        return tuple(events)
+
+    kept: list[Event] = []
+    for index, event in enumerate(events):
+        if index not in middle or event.is_fault or event.remark:
+            kept.append(event)
+        elif kept[-1] != _GAP:
+            kept.append(_GAP)
+    return tuple(kept)
+
+
 @dataclass(frozen=True)
 class Finding:
     """One way in which a backend breaks a guarantee, with a counterexample."""
@@ -115,8 +146,8 @@ class Finding:
     """The name of the scenario or fixed test in which the suite found the bug."""
     scenario: Scenario | None
     """The scenario that shows the bug, or None for a fixed test."""
-    history: tuple[str, ...] = ()
-    """The failing run as lines of text, call by call."""
+    history: tuple[Event, ...] = ()
+    """The failing run, call by call. Each event has a `worker`, an `action` and an `outcome`."""
     crashes: int = 0
     """The number of power cuts, or kills of the server, that the failure needs."""
     fix: SuggestedFix | None = None

@@ -15,10 +15,11 @@ from typing import NamedTuple
 
 from lychgate_conformance.crashes import violation_of
 from lychgate_conformance.errors import NotTested
-from lychgate_conformance.finding import Cause, Kind, Trigger
-from lychgate_conformance.linearizability import Call
+from lychgate_conformance.finding import Cause, Event, Kind, Trigger
+from lychgate_conformance.history_text import events_until
+from lychgate_conformance.linearizability import Call, Violation
 from lychgate_conformance.pool import processors
-from lychgate_conformance.runner import ending, running
+from lychgate_conformance.runner import Run, ending, running
 from lychgate_conformance.scenario import Operations, Scenario, parse_operations
 from lychgate_conformance.target import BackendUnderTest
 from lychgate_conformance.trial import Trial, finding_of, new_store, try_history
@@ -80,10 +81,12 @@ _END_OF_ROUND = parse_operations("pending done:a 2/done:a 3/done:a")
 def try_race(backend: BackendUnderTest, name: str) -> Trial:
     """Run the rounds of a race on one store, and check their history."""
     race = RACES[name]
+    round_starts = []  # These are indices into the history.
     with running(backend, Scenario(())) as runner:
         runner.do(_OPENING)
         for _ in range(_ROUNDS):
             start = len(runner.run.history)
+            round_starts.append(start)
             for phase in race.phases:
                 runner.do(phase.in_turn)
                 runner.at_once(phase.at_once)
@@ -107,7 +110,17 @@ def try_race(backend: BackendUnderTest, name: str) -> Trial:
 
     finding = finding_of(backend, runner.run, violation, Kind.PAUSE, name)
     cause = Cause(Trigger.RACE, f"Workers 1 to 3 compete at the same moment for {race.state}.")
-    return Trial(runner.run, [replace(finding, cause=cause, scenario=None)])
+    history = _failed_round(runner.run, round_starts, violation)
+    return Trial(runner.run, [replace(finding, cause=cause, scenario=None, history=history)])
+
+
+def _failed_round(run: Run, round_starts: list[int], violation: Violation) -> tuple[Event, ...]:
+    """Return the events of the round that shows a violation. Each round has a task of its own."""
+    wrong_call = violation.call or run.history[-1]
+    earlier_calls = sum(call.begun < wrong_call.begun for call in run.history)
+    start = max((index for index in round_starts if index <= earlier_calls), default=0)
+    from_that_round = replace(run, history=run.history[start:])
+    return tuple(events_until(from_that_round, violation))
 
 
 def _is_winning_claim(call: Call) -> bool:

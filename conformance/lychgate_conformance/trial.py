@@ -12,8 +12,8 @@ from dataclasses import dataclass, field, replace
 from lychgate_conformance.crashes import BadState, Crashes, MissingSyncPattern, violation_of
 from lychgate_conformance.defaults import allowed_by
 from lychgate_conformance.errors import AdapterError
-from lychgate_conformance.finding import Cause, Finding, Kind, Trigger
-from lychgate_conformance.history_text import fault_text, history_lines
+from lychgate_conformance.finding import Cause, Finding, Kind, Trigger, abridged
+from lychgate_conformance.history_text import events_until, fault_text
 from lychgate_conformance.linearizability import States, Violation
 from lychgate_conformance.options import Options
 from lychgate_conformance.powercut.micro_ops import DataOp
@@ -29,6 +29,8 @@ _CRASH_STATES_AGAIN = 6
 """The same number for a run with a fault, and for a recovery."""
 _CRASH_STATES_OF_ONE_CALL = 500
 """A scenario that ends with its one interrupted call gets enough for every torn write."""
+_EVENTS_MAX = 200
+"""A finding keeps this much of its history. A store that grows makes thousands of calls."""
 
 
 @dataclass
@@ -125,7 +127,7 @@ def finding_of(
             trigger = Trigger.UNFINISHED_WRITE
         else:
             trigger = Trigger.UNFINISHED_CALL
-        text = f"In {injected.call.method}, {'; later, '.join(map(fault_text, run.injected))}."
+        text = f"In {injected.call.method}: {'; '.join(map(fault_text, run.injected))}."
         system_call = "" if trigger is Trigger.UNFINISHED_WRITE else injected.system_call.name
         # A lasting failure affects several operations, of which only one may have the bug.
         is_faulted = any(call.is_faulted and call.method == operation for call in run.history)
@@ -138,7 +140,7 @@ def finding_of(
         )
     elif kind is Kind.KILL:
         cause = Cause(Trigger.KILL_BETWEEN_CALLS, "A worker is killed between two calls.")
-    history = tuple(history_lines(run, violation.call))
+    history = abridged(events_until(run, violation), _EVENTS_MAX)
     return Finding(
         kind,
         operation,
@@ -222,11 +224,19 @@ def crash_states_max(backend: BackendUnderTest, scenario: Scenario, options: Opt
 
 def _finding_in(bad: BadState, kind: Kind, name: str, scenario: Scenario) -> Finding:
     """Return the finding for a bad crash state, with the history before and after the crash."""
-    violation, recovery = bad.violation, bad.crashes.recover(bad.cut)
-    history = (*bad.crashes.describe(bad.cut), *history_lines(recovery, violation.call))
-    details = bad.operation, violation.effect, violation.text, bad.cause
+    violation = bad.violation
+    before = bad.crashes.describe(bad.cut)
+    after = events_until(bad.crashes.recover(bad.cut), violation)
     return Finding(
-        kind, *details, name, scenario, history, crashes=1 if bad.crashes.earlier is None else 2
+        kind,
+        bad.operation,
+        violation.effect,
+        violation.text,
+        bad.cause,
+        name,
+        scenario,
+        abridged(before + after, _EVENTS_MAX),
+        crashes=1 if bad.crashes.earlier is None else 2,
     )
 
 

@@ -13,8 +13,8 @@ from conformance.small_stores import Folder, fsync
 from harness.needs import needs_strace
 from lychgate_conformance import Effect, Options, Target, run
 from lychgate_conformance.finding import Trigger
+from lychgate_conformance.report.finding_text import finding_text
 from lychgate_conformance.report.known import read_known
-from lychgate_conformance.report.text import finding_text
 
 pytestmark = [pytest.mark.slow, needs_strace]
 
@@ -49,9 +49,11 @@ def test_a_second_bug_does_not_withhold_a_fix_and_the_report_admits_it() -> None
     findings = run(Target(journals.JoinsLinesInUnsyncedDirectory), APPEND).findings
     by_trigger = {finding.cause.trigger: finding for finding in findings}
     assert by_trigger[Trigger.UNFINISHED_WRITE].fix is None
-    text = finding_text(by_trigger[Trigger.LOST_DIRECTORY])
-    assert "fsync the store's parent directory right after mkdir" in text
-    assert "still fail, but for another cause" in text and "not seen it on ext4" in text
+
+    finding = by_trigger[Trigger.LOST_DIRECTORY]
+    assert finding.fix is not None and finding.file_systems == ()
+    assert "fsync the store's parent directory right after mkdir" in finding.fix.steps[0]
+    assert f"a different bug affects {finding.fix.still_bad:,}" in finding_text(finding)
 
 
 def test_a_finding_does_not_borrow_the_file_systems_of_another() -> None:

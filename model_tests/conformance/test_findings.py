@@ -57,7 +57,7 @@ def test_one_bug_under_three_interruptions_is_one_finding_without_a_fix() -> Non
     [finding] = report.findings
     assert {it.kind for it in finding.signatures} == {Kind.KILL, Kind.ERROR, Kind.POWER_CUT}
     assert {it.effect for it in finding.signatures} == {Effect.LOST} and not finding.fix
-    assert "fsync of" not in as_text(report)
+    assert "fsync of" not in finding.cause.text
 
 
 @needs_injector
@@ -82,7 +82,7 @@ def test_a_finding_is_shrunk_and_its_command_repeats_it(capsys: pytest.CaptureFi
     assert finding.scenario is not None
     assert list(map(str, finding.scenario.before)) == ["task:a"] and not finding.scenario.after
     assert main(shlex.split(finding.command)[1:]) == 1
-    assert "FAILED  kill add_task lost" in capsys.readouterr().out
+    assert "kill add_task lost" in capsys.readouterr().out
 
 
 @needs_injector
@@ -107,7 +107,7 @@ def test_a_bad_crash_state_is_reported_before_the_search_has_ended() -> None:
         run(Target(stores.ForgetsTheDirectory), options, on_finding=press_ctrl_c)
     report = raised.value.report
     assert report.findings and verdict(report, Kind.POWER_CUT) is Verdict.FAILED
-    assert "crash states were tried" not in as_text(report)
+    assert not any(guarantee.tally.crash_states for guarantee in report.guarantees)
 
 
 def test_a_known_failure_needs_a_signature() -> None:
@@ -139,7 +139,8 @@ def test_a_known_failure_does_not_make_the_guarantee_that_it_blocks_pass() -> No
 def test_one_blocked_scenario_is_enough_to_leave_a_guarantee_untested() -> None:
     known = {Signature(Kind.CALLS, "remove_task", Effect.CAME_BACK): ""}
     report = run(Target(stores.KeepsRemoved), Options(["error"], known=known))
-    assert report.exit_code == 2 and "remove-task" in as_text(report).partition("from testing")[2]
+    assert report.exit_code == 2
+    assert any("remove-task" in guarantee.reason for guarantee in report.guarantees)
 
 
 @pytest.mark.slow
@@ -171,7 +172,8 @@ def test_a_store_without_any_text_may_refuse_only_text() -> None:
 @pytest.mark.parametrize("kind", ["kill", "error", "power-cut"])
 def test_a_declared_guarantee_without_a_run_is_not_tested(kind: str) -> None:
     report = run(Target(stores.SaysNothingOfFiles), Options([kind], "add-task"))
-    assert report.exit_code == 2 and "uses_path" in as_text(report)
+    assert report.exit_code == 2
+    assert any("Declare uses_path" in guarantee.reason for guarantee in report.guarantees)
 
 
 injecting = partial(pytest.param, marks=needs_injector)

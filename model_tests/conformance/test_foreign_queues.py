@@ -9,7 +9,7 @@ import pytest
 from conformance import job_table
 from conformance.small_stores import Folder
 from lychgate_conformance import Effect, Options, Report, Target, run
-from lychgate_conformance.report.text import finding_text
+from lychgate_conformance.report.finding_text import finding_text
 from mutants.stores.unusual import OwnIds
 
 

@@ -34,7 +34,7 @@ def test_each_new_step_of_a_store_gets_a_scenario_at_its_size() -> None:
     assert segment.stored_bytes == pytest.approx(SEGMENT_BYTES, rel=0.25)
     assert first.stored_bytes == pytest.approx(SEGMENT_BYTES * SEGMENTS_MAX, rel=0.25)
     assert Action.RENAME in first.actions and Action.REPLACE in second.actions
-    assert "after 1.2 MB, add_task creates, writes, syncs, renames and deletes" in as_text(report)
+    assert "after 1.2 MB, add_task creates, writes, syncs, renames, deletes" in as_text(report)
     printed = [scenario(rare["scenario"]) for rare in as_json(report)["growth"]["rare_calls"]]
     assert printed == [rare.scenario for rare in rare_calls]
 
@@ -43,7 +43,7 @@ def test_each_new_step_of_a_store_gets_a_scenario_at_its_size() -> None:
 def test_without_a_compaction_the_report_says_how_to_reach_one() -> None:
     report = run(Target(small_stores.Folder), Options(["kill"], "growth-tasks"))
     assert report.exit_code == 2
-    assert "met no compaction within" in as_text(report) and "lower its limit" in as_text(report)
+    assert "none in workloads of" in as_text(report) and "lower its limit" in as_text(report)
 
 
 @pytest.mark.slow
@@ -55,7 +55,8 @@ def test_a_compaction_that_does_not_repeat_is_not_tested(tmp_path: Path) -> None
                 super().compact()
 
     report = run(Target(CompactsOnce), Options(["kill"], "growth-tasks"))
-    assert report.exit_code == 2 and "could not interrupt the compaction" in as_text(report)
+    assert report.exit_code == 2
+    assert any("could not interrupt the compaction" in one.reason for one in report.guarantees)
 
 
 @pytest.mark.slow

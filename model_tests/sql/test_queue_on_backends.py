@@ -124,10 +124,10 @@ def test_a_queue_rejects_a_correct_store_or_runs_each_task_once(
             Queue(backend).close()
         except ConfigError as error:
             backend.close()
-            assert f"Queue rejects this backend: {error}." in report
+            assert f"incompatible: {error}" in report
             assert store not in MUST_BE_ACCEPTED
         else:
-            assert "Queue accepts this backend" in report
+            assert " compatible" in report
             assert_each_task_runs_once(store, tmp_path)
 
 

@@ -126,10 +126,11 @@ def colour(text: str, kind: str, stream: TextIO | None = None) -> str:
 
 def width(stream: TextIO | None = None) -> int:
     """Return the number of columns of the terminal or of COLUMNS, or 200 if neither is known."""
-    return _columns(stream) or 200
+    return terminal_columns(stream) or 200
 
 
-def _columns(stream: TextIO | None) -> int | None:
+def terminal_columns(stream: TextIO | None = None) -> int | None:
+    """Return the number of columns of the terminal or of COLUMNS, or None for a pipe."""
     out = sys.stdout if stream is None else stream
     if out.isatty() or os.environ.get("COLUMNS", "").isdigit():
         return max(20, shutil.get_terminal_size().columns)
@@ -148,7 +149,7 @@ def wrapped(
     text: str, first: str = "", rest: str = "", columns: int = 0, stream: TextIO | None = None
 ) -> list[str]:
     """Break a text into lines that fit the terminal. A pipe has no width, and gets one line."""
-    limit = columns or _columns(stream)
+    limit = columns or terminal_columns(stream)
     if limit is None or len(first) + len(text) <= limit:
         return [first + text]
     # A path stays in one piece, so that it can be copied.
@@ -164,7 +165,7 @@ def wrapped(
 
 def shortened(text: str) -> str:
     """Cut a text at a word so that it fits one line of the terminal. A pipe gets all of it."""
-    limit = _columns(None)
+    limit = terminal_columns()
     if limit is None or len(text) <= limit:
         return text
     return textwrap.wrap(text, limit, max_lines=1, placeholder=" ...", break_on_hyphens=False)[0]

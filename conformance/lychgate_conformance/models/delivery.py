@@ -28,7 +28,7 @@ from lychgate_conformance.capabilities import Capabilities
 from lychgate_conformance.linearizability import Call, Effect, Violation
 from lychgate_conformance.models import delivery_scenarios
 from lychgate_conformance.models.delivery_scenarios import LEASE_MS
-from lychgate_conformance.models.records import Records, short
+from lychgate_conformance.models.records import Records, expected_one_of, short
 from lychgate_conformance.scenario import Json, Operation, Operations, Scenario
 
 _BEGIN_MS = 1_800_000_000_000
@@ -218,7 +218,7 @@ class Delivery:
     def _end_claim(self, state: State, call: Call) -> Iterator[State]:
         """Yield the state after `ack`, `retry` or `quarantine`, if its result is allowed."""
         request = call.request
-        item = next((stored for stored in state.items if stored.seq == request["seq"]), None)
+        item = _named_item(state, call)
         result = call.result["result"] if call.returned else "OK"
         if result == "TOO_LARGE" and call.method == "quarantine":
             if _cut_reason(state, request["reason"]) != request["reason"]:
@@ -311,13 +311,82 @@ class Delivery:
                 violation = Violation(Effect.CANNOT_OPEN, "open", text)
             case "open":
                 text = "open succeeds, although another process has the queue open"
-                violation = Violation(Effect.WRONG_RESULT, "open", text)
+                violation = Violation(
+                    Effect.WRONG_RESULT, "open", text, remark="expected error locked"
+                )
             case "items":
                 violation = self._explain_items(states, call.result)
             case "claim":
-                violation = self._explain_claim(states, call.result)
-        text = f"{call.method} returns {short(call.result)}, which no order of the calls explains"
-        return violation or Violation(Effect.WRONG_RESULT, call.method, text)
+                violation = self._explain_claim(states, call)
+        if violation is not None:
+            return violation
+
+        shown = call.result
+        if isinstance(shown, dict) and shown.keys() == {"result"}:
+            shown = shown["result"]
+        text = f"{call.method} returns {short(shown)}, which no order of the calls explains"
+        remark = self._remark(states, call)
+        return Violation(Effect.WRONG_RESULT, call.method, text, remark=remark)
+
+    def _remark(self, states: Collection[State], call: Call) -> str:
+        """Say which results a call may have in these states."""
+        results: list[str] = []
+        for state in states:
+            match call.method:
+                case "ack" | "retry" | "quarantine":
+                    results += self._results(_named_item(state, call), call.request)
+                case "enqueue":
+                    results.append(self._expected_of_enqueue(state, call))
+                case "claim":
+                    results += self._expected_of_claim(state, call)
+                case "items":
+                    results.append(f"the items {short([item.seq for item in state.items])}")
+                case _:
+                    results.append("to succeed")
+
+        if set(results) == set(_REFUSALS):
+            return "expected a refusal, such as NOT_CLAIMED"
+        return expected_one_of(results)
+
+    def _expected_of_enqueue(self, state: State, call: Call) -> str:
+        payload = base64.b64decode(call.request["payload"]["data"])
+        waiting = sum(item.stage is not Stage.QUARANTINED for item in state.items)
+        if len(payload) > state.max_payload_bytes:
+            return "TOO_LARGE"
+        if waiting >= state.max_items:
+            return "FULL"
+        if self.capabilities.dense_numbers:
+            return f"item {state.last + 1}"
+        return f"a number above {state.last}"
+
+    def _expected_of_claim(self, state: State, call: Call) -> list[str]:
+        """Name the items that `claim` may take or, if it has taken one, the field that is wrong."""
+        choices = []
+        may_be_empty = True
+        for item in state.items:
+            if not _may_be_available(item, state.now_ms):
+                continue
+            if item.seq == call.result.get("seq"):
+                return [self._expected_field(state, item, call)]
+
+            choices.append("the new item" if item.seq == _UNKNOWN else f"item {item.seq}")
+            if self._must_be_available(item, state.now_ms):
+                may_be_empty = False
+                if self.capabilities.claim_order == "number":
+                    break
+
+        if may_be_empty:
+            choices.append("EMPTY")
+        return choices
+
+    def _expected_field(self, state: State, item: Item, call: Call) -> str:
+        """Say what is wrong with a `claim` that has taken the right item."""
+        if not _is_shown(item, call.result):
+            return f"the payload {short(base64.b64decode(item.payload), 40)}"
+        if self.capabilities.receipts and call.result["receipt"] in item.receipts:
+            return "a new receipt"
+        until_ms = state.now_ms + call.request["lease_ms"]
+        return f"lease_until_ms={until_ms}, not {call.result['lease_until_ms']}"
 
     def _explain_items(self, states: Collection[State], listed: Json) -> Violation | None:
         """Name an item that the result of `items` omits, invents or describes wrongly."""
@@ -344,21 +413,25 @@ class Delivery:
                 f"{item.stage.name.lower()} with attempts {item.attempts}, until_ms "
                 f"{item.until_ms} and reason {short(item.reason, 40)}"
             )
-            return Violation(Effect.CHANGED, item.stage.value, text)
+            remark = f"expected item {item.seq} {item.stage.name.lower()}, attempts={item.attempts}"
+            return Violation(Effect.CHANGED, item.stage.value, text, remark=remark)
         return None
 
-    def _explain_claim(self, states: Collection[State], claimed: Json) -> Violation | None:
+    def _explain_claim(self, states: Collection[State], call: Call) -> Violation | None:
         """Name an item that `claim` has wrongly given out or skipped in all of these states."""
+        claimed = call.result
+        remark = self._remark(states, call)
+
         seq = claimed.get("seq", math.inf)
         versions = [
             (item, state.now_ms) for state in states for item in state.items if item.seq == seq
         ]
         if "seq" in claimed and not versions:
             text = f"{_ITEMS.named(seq)} is given out, although it was acked or never added"
-            return Violation(Effect.CAME_BACK, "ack", text)
+            return Violation(Effect.CAME_BACK, "ack", text, remark=remark)
         if versions and not any(_may_be_available(*version) for version in versions):
             text = f"{_ITEMS.named(seq)} is given out, although it is not available"
-            return Violation(Effect.DUPLICATED, versions[0][0].stage.value, text)
+            return Violation(Effect.DUPLICATED, versions[0][0].stage.value, text, remark=remark)
         due = (
             {item.seq for item in state.items if self._must_be_available(item, state.now_ms)}
             for state in states
@@ -366,7 +439,7 @@ class Delivery:
         skipped = [due_seq for due_seq in set.intersection(*due) if due_seq < seq]
         if skipped and (self.capabilities.claim_order == "number" or "seq" not in claimed):
             text = f"{_ITEMS.named(min(skipped))} is available, but claim does not give it out"
-            return Violation(Effect.LOST, "enqueue", text)
+            return Violation(Effect.LOST, "enqueue", text, remark=remark)
         return None
 
     # --- the operations -------------------------------------------------------------------------
@@ -412,6 +485,11 @@ class Delivery:
             case _:
                 raise ValueError(f"a delivery queue has no operation {operation.verb!r}")
         return defaults | operation.values({})
+
+
+def _named_item(state: State, call: Call) -> Item | None:
+    """Return the item with the sequence number of a call, if there is one."""
+    return next((item for item in state.items if item.seq == call.request["seq"]), None)
 
 
 def _is_held(item: Item, now_ms: int) -> bool:

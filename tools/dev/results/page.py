@@ -19,7 +19,7 @@ from typing import Any
 from dev.results.releases import RELEASES, REPORTED_BUGS, RUNS, install_command
 from dev.results.stores import KINDS, SCENARIO, Bug, Measured, Outcome, store_named
 from examples.third_party import Peer, all_stores, spec
-from lychgate_conformance.report.text import sentence
+from lychgate_conformance.report.finding_text import sentence
 
 MARKER = "<!-- `./dev results --write docs/reference/results.md` writes the rest of this page. -->"
 _RELEASES = """## A release and its fix

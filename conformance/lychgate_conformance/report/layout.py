@@ -1,0 +1,83 @@
+"""The width and the colours of a report's text, which each front end chooses for itself."""
+
+from __future__ import annotations
+
+import textwrap
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+
+class Field(NamedTuple):
+    """A label and its value. Consecutive fields with one label show it only once."""
+
+    label: str
+    value: str
+    is_copied: bool = False
+    """Whether the reader may copy the value, which must therefore stay on one line."""
+
+
+def _uncoloured(text: str, kind: str) -> str:
+    return text
+
+
+@dataclass(frozen=True)
+class Layout:
+    """How to lay out text. The default, without wrapping or colour, suits a file."""
+
+    columns: int | None = None
+    colour: Callable[[str, str], str] = _uncoloured
+    """A function that colours a text as "good", "bad" or "note"."""
+
+    def fits(self, line: str) -> bool:
+        return self.columns is None or len(line) <= self.columns
+
+    def hanging(self, start: str, text: str) -> list[str]:
+        """Return `start` followed by a text, whose further lines are indented as far."""
+        text = printable(text)
+        if self.columns is None or not text or self.fits(start + text):
+            return [(start + text).rstrip()]
+        return textwrap.wrap(
+            text,
+            self.columns,
+            initial_indent=start,
+            subsequent_indent=" " * len(start),
+            break_on_hyphens=False,
+            break_long_words=False,
+        )
+
+    def highlighted(self, lines: Sequence[str], word: str, kind: str) -> list[str]:
+        """Colour a word of the first line. This follows wrapping, as colours have no width."""
+        first = lines[0].replace(word, self.colour(word, kind), 1)
+        return [first, *lines[1:]]
+
+    def fields(self, fields: Sequence[Field], indent: str = "") -> list[str]:
+        """Return `label: value` lines, with the values in one column."""
+        width = max((len(field.label) for field in fields), default=0) + len(": ")
+
+        lines = []
+        previous_label = ""
+        for field in fields:
+            label = "" if field.label == previous_label else f"{field.label}:"
+            previous_label = field.label
+            start = indent + label.ljust(width)
+            if field.is_copied:
+                lines.append(start + printable(field.value))
+            else:
+                lines += self.hanging(start, field.value)
+        return lines
+
+
+def paragraphs(*blocks: Sequence[str]) -> str:
+    """Join blocks of lines with blank lines, and skip the empty blocks."""
+    return "\n\n".join("\n".join(block) for block in blocks if block)
+
+
+def counted(number: int, noun: str) -> str:
+    """Return a number with its noun, such as `1 run` or `1,200 runs`."""
+    return f"1 {noun}" if number == 1 else f"{number:,} {noun}s"
+
+
+def printable(text: str) -> str:
+    """Escape control characters, because a backend's messages and file names may contain any."""
+    return "".join(char if char.isprintable() else ascii(char)[1:-1] for char in text)
