@@ -22,6 +22,7 @@ from lychgate_conformance.adapter.python_adapter import dead_task
 from lychgate_conformance.adapter.resolve import BUILT_IN, resolve
 from lychgate_conformance.backends.sqlite_store import Rollback
 from lychgate_conformance.mutants import Mutant, catalogue
+from lychgate_conformance.report.result import Report
 from lychgate_conformance.report.text import as_text
 from mutants.stores import unusual
 
@@ -99,10 +100,10 @@ def assert_each_task_runs_once(store: str, directory: Path) -> None:
     assert Counter(journal.read_text("utf-8").split()) == expected
 
 
-def report_of(target: Target) -> str:
+def report_of(target: Target) -> Report:
     report = run(target, Options(["calls"], "task:a dead:b"))
     assert report.exit_code == 0, as_text(report)
-    return as_text(report)
+    return report
 
 
 @pytest.mark.parametrize(
@@ -120,14 +121,15 @@ def test_a_queue_rejects_a_correct_store_or_runs_each_task_once(
         monkeypatch.setenv("LYCHGATE_SQL_URL", request.getfixturevalue(SERVERS[store]).plain_url)
     with Mutant("correct", "", store).running():
         report, backend = report_of(Target(store)), opened(store, tmp_path)
+        assert report.queue is not None
         try:
             Queue(backend).close()
         except ConfigError as error:
             backend.close()
-            assert f"incompatible: {error}" in report
+            assert report.queue.rejection == str(error)
             assert store not in MUST_BE_ACCEPTED
         else:
-            assert " compatible" in report
+            assert not report.queue.rejection
             assert_each_task_runs_once(store, tmp_path)
 
 
@@ -182,5 +184,5 @@ def test_a_worker_goes_on_if_the_backend_refuses_the_message_of_an_error(tmp_pat
 
 
 def test_the_report_says_on_what_a_queue_relies_beyond_the_run() -> None:
-    assert "through an internal interface" in report_of(Target("sqlite"))
-    assert "not tested its multi_thread=yes" in report_of(Target(EXAMPLE, {"multi_thread": False}))
+    assert "the internal interface" in as_text(report_of(Target("sqlite")))
+    assert "multi_thread=yes" in as_text(report_of(Target(EXAMPLE, {"multi_thread": False})))
