@@ -25,7 +25,7 @@ import pytest
 from harness.needs import needs_injector
 from lychgate import Disk, Queue, Registry
 from lychgate.backend import Backend
-from tools.programs import PROGRAM_OF, PROGRAMS, executable, parse
+from tools.programs import PROGRAMS, executable, parse
 
 ROOT = Path(__file__).parents[2]
 PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", ROOT / "docs/README.md"]
@@ -192,9 +192,9 @@ def test_every_shown_command_line_is_valid(page: str, command: str) -> None:
 
 
 def test_every_command_is_in_the_pages() -> None:
-    """Every command must be documented."""
+    """Every installed command is documented. `./dev --help` lists the maintainers' tools."""
     shown = {shlex.split(command, comments=True)[1] for _, command in _shown_commands()}
-    assert not set(PROGRAM_OF) - shown
+    assert not set(PROGRAMS["lychgate"].commands) - shown
 
 
 # --- Links and names -----------------------------------------------------------------------------
@@ -249,7 +249,7 @@ def _counters() -> set[str]:
 
 
 def test_the_table_of_counters_is_complete() -> None:
-    """The operator's guide lists every counter under its real name, and no others (D33)."""
+    """The page for operators lists every counter under its real name, and no others (D33)."""
     table = _text("how-to/operator.md").partition("| counter |")[2].partition("\n\n")[0]
     rows = re.findall(r"(?m)^\| ((?:`\w+`(?:, )?)+) \|", table)
     names = [name for row in rows for name in re.findall(r"`(\w+)`", row)]

@@ -1,4 +1,4 @@
-"""Run the example shop of docs/how-to/recipes.md as real processes, and place orders with it."""
+"""Run the example shop of docs/how-to/operator.md as real processes, and place orders with it."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from contextlib import suppress
 from http.client import HTTPException
 from pathlib import Path
 
-PAGE = (Path(__file__).parents[2] / "docs/how-to/recipes.md").read_text(encoding="utf-8")
+PAGE = (Path(__file__).parents[2] / "docs/how-to/operator.md").read_text(encoding="utf-8")
 FILES = {
     name: text for text, name in re.findall(r"(?s)```(?:python|ini)\n(# ([\w./-]+).*?)```", PAGE)
 }

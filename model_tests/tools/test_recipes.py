@@ -1,4 +1,4 @@
-"""Each recipe of docs/how-to/recipes.md runs as shown, on a real server (U10, U13, U18, Q12).
+"""Each recipe of docs/how-to/operator.md runs as shown, on a real server (U10, U13, U18, Q12).
 
 The files and the command lines come from the page. The tests add only the server's address.
 """
