@@ -1,0 +1,58 @@
+"""A finding's history shows the backend's own calls in order, and marks the wrong result."""
+
+from __future__ import annotations
+
+import pytest
+
+from lychgate_conformance.finding import Event, abridged
+from lychgate_conformance.history_text import events_of
+from lychgate_conformance.linearizability import Call
+from lychgate_conformance.mutants import catalogue
+from lychgate_conformance.options import Options
+from lychgate_conformance.runner import Run
+from lychgate_conformance.scenario import Operation, Scenario
+from lychgate_conformance.suite import run
+from lychgate_conformance.target import Target
+
+
+@pytest.mark.parametrize(
+    ("mutant", "scenario", "wrong"),
+    [
+        (
+            "counts-requests",
+            "dead:a 2/drop:a+b",
+            Event(2, "remove_dead_tasks(['a', 'b'])", "2", "expected 1"),
+        ),
+        (
+            "newest-first",
+            "dead:a dead:b list,limit=1",
+            Event(1, "list_dead_tasks(limit=1)", "['b']", "expected ['a']"),
+        ),
+        (
+            # In a scenario, `:2` means the last claim but one, which is that of item 1.
+            "queue-quarantined-not-found",
+            "put:a put:b claim claim quarantine:2 quarantine:2",
+            Event(1, "quarantine(1, receipt=1)", "NOT_FOUND", "expected ALREADY_DONE"),
+        ),
+    ],
+)
+def test_only_the_wrong_result_is_marked(mutant: str, scenario: str, wrong: Event) -> None:
+    with catalogue()[mutant].running() as program:
+        [finding] = run(Target(program), Options(["calls"], scenario, shrinks=False)).findings
+    assert [event for event in finding.history if event.remark] == [wrong]
+
+
+def test_a_result_stands_after_what_other_workers_did_during_its_call() -> None:
+    def claim(worker: int, begun: int, ended: int) -> Call:
+        request = {"do": "pending_tasks"}
+        return Call(Operation(worker, "pending"), worker, request, begun, ended, {"ok": []}, True)
+
+    events = events_of(Run(Scenario(())), [claim(1, begun=1, ended=4), claim(2, begun=2, ended=3)])
+    outcomes = [(event.worker, event.outcome) for event in events]
+    assert outcomes == [(1, "in progress"), (2, "[]"), (1, "[]")]
+
+
+def test_a_long_history_keeps_its_faults_and_shows_its_gaps() -> None:
+    events = [Event(1, str(number), is_fault=number == 50) for number in range(100)]
+    actions = [event.action for event in abridged(events, limit=4)]
+    assert actions == ["0", "calls omitted", "50", "calls omitted", "97", "98", "99"]
