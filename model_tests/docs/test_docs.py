@@ -2,6 +2,8 @@
 
 The tests treat the code blocks of a page as follows:
 * A `python` block runs as a program of its own. The blocks of one test share a directory.
+* A block that follows the words "Save this as `NAME`:" becomes a file of that directory, and a
+  `diff` block edits the file that was saved last.
 * In a `console` block, each line that begins with `$` runs. The lines after it must appear in its
   output, in order. `...` matches any text, and a number matches any number.
 * A block that the tests cannot run follows the comment `<!-- not run by the tests: why -->`. A
@@ -14,6 +16,7 @@ import inspect
 import os
 import re
 import shlex
+import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -22,9 +25,10 @@ from pathlib import Path
 
 import pytest
 
-from harness.needs import needs_injector
+from harness.needs import needs_injector, needs_strace
 from lychgate import Disk, Queue, Registry
 from lychgate.backend import Backend
+from lychgate_tools.sql_server import PostgresServer
 from tools.programs import PROGRAMS, executable, parse
 
 ROOT = Path(__file__).parents[2]
@@ -34,6 +38,7 @@ CHAPTERS = sorted(ROOT.glob("docs/explanation/how-it-works/*.md"))  # Their bloc
 FENCE = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 NOT_RUN = re.compile(r"<!-- not run by the tests: [^>]{5,} -->\s*\Z")
 NOT_RUN_LINE = re.compile(r"# not run by the tests: .{5,}")
+SAVE_AS = re.compile(r"Save this as `([\w.]+)`:\s*\Z")
 EXIT = re.compile(r"# exit (\d)$")
 
 
@@ -46,20 +51,26 @@ class Block:
     kind: str
     text: str
     is_run: bool
+    file_name: str | None
+    """The name under which the reader is told to save the block."""
 
 
 def blocks(page: Path) -> list[Block]:
     text = page.read_text(encoding="utf-8")
-    return [
-        Block(
+    found: list[Block] = []
+    for match in FENCE.finditer(text):
+        before = text[: match.start()]
+        save_as = SAVE_AS.search(before)
+        block = Block(
             page,
-            text.count("\n", 0, match.start()) + 2,
-            match.group(1),
-            match.group(2),
-            NOT_RUN.search(text[: match.start()]) is None,
+            line=before.count("\n") + 2,
+            kind=match[1],
+            text=match[2],
+            is_run=NOT_RUN.search(before) is None,
+            file_name=save_as[1] if save_as else None,
         )
-        for match in FENCE.finditer(text)
-    ]
+        found.append(block)
+    return found
 
 
 def commands(block: Block) -> list[tuple[str, list[str]]]:
@@ -86,25 +97,69 @@ def _examples() -> Iterator[object]:
     readme, *other_pages = PAGES
     for block in blocks(readme):
         marks = [needs_injector] if "$ lychgate conform" in block.text else []
+        if "$ lychgate crash" in block.text:
+            marks.append(needs_strace)
         yield pytest.param([block], marks=marks, id=f"{readme.name}:{block.line}")
     for page in other_pages:
         marks = [] if page.name == "first-queue.md" else [pytest.mark.slow]
         yield pytest.param(blocks(page), marks=marks, id=page.name)
 
 
+@pytest.fixture
+def database(example: list[Block], monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    """Start PostgreSQL if the example uses it from Ruby, and name it in DATABASE_URL."""
+    if not any('require "pg"' in block.text for block in example):
+        yield
+        return
+
+    if shutil.which("ruby") is None:
+        pytest.skip("Ruby is not installed")
+    if _run(["ruby", "-e", "require 'pg'"], ROOT).returncode != 0:
+        pytest.skip("the Ruby gem pg is not installed")
+    why_missing = PostgresServer.missing()
+    if why_missing is not None:
+        pytest.skip(why_missing)
+
+    with PostgresServer() as server:
+        monkeypatch.setenv("DATABASE_URL", server.plain_url)
+        yield
+
+
+@pytest.mark.usefixtures("database")
 @pytest.mark.parametrize("example", list(_examples()))
 def test_every_block_runs(example: list[Block], tmp_path: Path) -> None:
     """The examples in the pages work as shown (D2, D5, U1)."""
+    saved_file: Path | None = None
     for block in example:
         assert block.kind in KINDS, f"line {block.line} begins a block of an unknown kind"
         if not block.is_run:
             continue
+        if block.file_name is not None:
+            saved_file = tmp_path / block.file_name
+            saved_file.write_text(block.text, encoding="utf-8")
+        if block.kind == "diff":
+            assert saved_file is not None, f"line {block.line} edits a file, but none was saved"
+            _apply_diff(block, saved_file)
         if block.kind == "python":
             _run_python(block, tmp_path)
         if block.kind == "console":
             for command, expected in commands(block):
                 if not NOT_RUN_LINE.search(command):
                     _run_command(block, command, expected, tmp_path)
+
+
+def _apply_diff(block: Block, file: Path) -> None:
+    old = ""
+    new = ""
+    for line in block.text.splitlines(keepends=True):
+        if not line.startswith("+"):
+            old += line[1:]
+        if not line.startswith("-"):
+            new += line[1:]
+
+    text = file.read_text(encoding="utf-8")
+    assert text.count(old) == 1, f"line {block.line}: the diff does not fit {file.name}"
+    file.write_text(text.replace(old, new), encoding="utf-8")
 
 
 def _run_python(block: Block, directory: Path) -> None:
@@ -283,5 +338,18 @@ def test_counters_have_their_documented_names(tmp_path: Path) -> None:
 
 
 KINDS = frozenset(
-    {"python", "console", "text", "ini", "tla", "protocol", "wal", "dead", "names", "lock"}
+    {
+        "python",
+        "ruby",
+        "diff",
+        "console",
+        "text",
+        "ini",
+        "tla",
+        "protocol",
+        "wal",
+        "dead",
+        "names",
+        "lock",
+    }
 )
