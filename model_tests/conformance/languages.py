@@ -30,7 +30,7 @@ def adapter(language: str, place: Path) -> tuple[str, ...]:
         return python_adapter(STORE)
     program = shutil.which(_PROGRAMS[language])
     if program is None:
-        pytest.skip(f"{language} is not installed: no {_PROGRAMS[language]} on PATH")
+        pytest.skip(f"{_PROGRAMS[language]} is not installed")
     if language == "c":
         return (str(_compiled(program, place)),)
     ending = {"node": "node_adapter.mjs", "ruby": "ruby_adapter.rb"}[language]

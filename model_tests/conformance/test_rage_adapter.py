@@ -16,7 +16,7 @@ import pytest
 from examples import EXAMPLES
 from lychgate_conformance.scenario import Json
 
-pytestmark = pytest.mark.skipif(not shutil.which("ruby"), reason="Ruby is not installed")
+pytestmark = pytest.mark.skipif(not shutil.which("ruby"), reason="ruby is not installed")
 
 BACKEND = """
 class Rage::Deferred::Backends::Disk

@@ -35,6 +35,9 @@ TOOLS = (
     "ls",
     "sort",
     "uniq",
+    "cut",
+    "sed",
+    "wc",
 )
 
 
@@ -279,26 +282,69 @@ def test_help_needs_no_package_and_installs_none(tmp_path: Path, script: str) ->
     assert not (tmp_path / "venv").exists()
 
 
-@pytest.mark.parametrize("is_ci", [False, True])
-def test_the_run_ends_with_one_line_for_each_reason_of_a_skip(place: Path, is_ci: bool) -> None:
+TESTS = """
+import os, signal, time, pytest
+
+def test_passes(): pass
+def test_fails(): assert False
+def test_skips(): pytest.skip("no strace")
+def test_skips_ruby(): pytest.skip("no Ruby")
+
+def test_ctrl_c():
+    os.killpg(0, signal.SIGINT)
+    time.sleep(60)
+
+@pytest.mark.timed
+def test_passes_later(): pass
+@pytest.mark.timed
+def test_skips_later(): pytest.skip("no strace")
+"""
+
+
+def _ending(place: Path, *words: str, **variables: str) -> tuple[int, list[str]]:
+    """Run ./test with the real pytest on `TESTS`, and return its exit code and last paragraph."""
     shutil.copy(ROOT / "test", place)
     shutil.copy(ROOT / "model_tests" / "conftest.py", place)
-    (place / "test_it.py").write_text(
-        "import pytest\n"
-        "def test_one(): pytest.skip('no strace')\n"
-        "def test_two(): pytest.skip('no Ruby')\n"
-        "@pytest.mark.timed\n"
-        "def test_three(): pytest.skip('no strace')\n"
-    )
-    real_pytest = f'[ "$2" != pytest ] || exec "{sys.executable}" "$@" -n 0'
-    _python(place, "python3", real_pytest + _fake())
-    env = {"PATH": str(place.parent / "bin"), "HOME": str(place.parent)}
+    (place / "test_it.py").write_text(TESTS)
+    real_pytest = f'[ "$2" != pytest ] || exec "{sys.executable}" "$@" -n 0\n'
+    failing_tool = '[[ $* != "-m ${FAILS:-nothing}"* ]] || exit 1'
+    _python(place, "python3", real_pytest + failing_tool + _fake())
+
+    env = {"PATH": str(place.parent / "bin"), "HOME": str(place.parent), **variables}
     done = subprocess.run(
-        ["bash", str(place / "test"), "test_it.py"],
-        env=env | {"LYCHGATE_CI": "1" if is_ci else "", "PYTHONPATH": str(ROOT / "model_tests")},
+        ["bash", str(place / "test"), *words],
+        env=env | {"PYTHONPATH": str(ROOT / "model_tests")},
         capture_output=True,
         text=True,
+        start_new_session=True,  # One of the tests sends Ctrl-C to its process group.
     )
-    counts = done.stdout.partition("by reason\n")[2].splitlines()
-    assert [line.strip() for line in counts[:2]] == ["1 no Ruby", "2 no strace"], done.stdout
-    assert done.returncode == (1 if is_ci else 0)
+    return done.returncode, done.stdout.rpartition("\n\n")[2].splitlines()
+
+
+@pytest.mark.parametrize(
+    ("pattern", "code", "verdict"),
+    [
+        ("passes or skips", 0, "ok: 2 passed, 3 skipped"),
+        ("passes or fails", 1, "FAILED: 1 failed, 2 passed"),
+        ("passes or ctrl_c", 130, "not tested: interrupted during pytest (1 passed so far)"),
+        ("misspelt", 5, "not tested: no test matches"),
+    ],
+)
+def test_the_last_line_is_the_verdict(place: Path, pattern: str, code: int, verdict: str) -> None:
+    exit_code, lines = _ending(place, pattern)
+    assert (exit_code, lines[-1]) == (code, verdict)
+    assert ("failed:  test_it.py::test_fails" in lines) == (code == 1)
+
+
+@pytest.mark.parametrize("tool", ["ruff format", "ruff check", "mypy"])
+def test_the_verdict_names_a_linter_that_fails(place: Path, tool: str) -> None:
+    code, lines = _ending(place, FAILS=tool)
+    assert code == 1
+    assert lines[-1].startswith(f"FAILED: {tool.split()[0]}")
+
+
+def test_a_skip_fails_ci_and_each_reason_gets_one_line(place: Path) -> None:
+    code, lines = _ending(place, "passes or skips", LYCHGATE_CI="1")
+    assert code == 1
+    assert lines[:2] == ["skipped: 1 (no Ruby)", "skipped: 2 (no strace)"]
+    assert lines[-1].startswith("FAILED: CI may skip no test")
