@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+import json
 import os
-import re
 import shlex
 import signal
 import subprocess
@@ -15,23 +15,25 @@ from pathlib import Path
 import pytest
 
 from conformance.languages import survivors
-from dev import main_job
 from dev.cli import main as dev
-from dev.main_job import JobPart, PartOutcome
-from lychgate_tools.ui import ExitCode
+from dev.main_job import processes
+from dev.main_job.outcomes import Outcome, summarise
+from dev.main_job.parts import Part, all_parts, as_typed, main_parts
+from dev.main_job.result import Result
+from lychgate_tools.ui import ExitCode, Status
 from tools.programs import main, parse
 
 pytestmark = pytest.mark.slow
 
 PLACE = Path("/nowhere")
 PARTS = [
-    *main_job.all_parts(PLACE),
-    *main_job.main_parts(PLACE),
+    *all_parts(PLACE),
+    *main_parts(PLACE),
 ]
 
 
 @pytest.mark.parametrize("part", [it for it in PARTS if it.prints_json], ids=lambda part: part.key)
-def test_every_part_is_a_valid_command_line(part: JobPart) -> None:
+def test_every_part_is_a_valid_command_line(part: Part) -> None:
     assert parse([*part.command, "--json"]).json
 
 
@@ -39,7 +41,7 @@ def test_every_part_is_a_valid_command_line(part: JobPart) -> None:
     "part", [part for part in PARTS if part.command[1] == "check"], ids=lambda part: part.report
 )
 def test_every_part_with_tlc_selects_models(
-    part: JobPart,
+    part: Part,
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
@@ -54,12 +56,12 @@ def test_every_part_with_tlc_selects_models(
 
 
 def test_a_run_goes_from_the_specification_to_the_suite() -> None:
-    commands = [part.command[1] for part in main_job.main_parts(PLACE)]
+    commands = [part.command[1] for part in main_parts(PLACE)]
     assert commands == ["check", "walk", "conform"]
 
 
 def test_no_part_overwrites_the_report_of_another() -> None:
-    reports = [part.report.lower() for part in main_job.all_parts(PLACE)]
+    reports = [part.report.lower() for part in all_parts(PLACE)]
     assert len(set(reports)) == len(reports)
 
 
@@ -69,35 +71,39 @@ def test_a_suggested_command_needs_no_activated_environment(
     program: str, inside: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(Path(__file__).parents[2] if inside else tmp_path)
-    path, *words = shlex.split(main_job.as_typed([program, "a b"]))
+    path, *words = shlex.split(as_typed([program, "a b"]))
     assert "/" in path and os.access(path, os.X_OK) and words == ["a b"]
 
 
-def test_a_failed_check_outweighs_one_that_could_not_run() -> None:
-    assert main_job.worst([0, 0, 0]) == ExitCode.OK
-    assert main_job.worst([0, 2, 3]) == ExitCode.FAULT
-    assert main_job.worst([2, 3, 1]) == ExitCode.FAILED
-    assert main_job.worst([0, 77, 0]) == 77
-
-
-@pytest.mark.parametrize("code", [1, 2, 3, 4, 77])
-def test_the_verdict_names_each_part_that_did_not_pass(code: int) -> None:
-    passed, other = PartOutcome(PARTS[0], 0, "", 0), PartOutcome(PARTS[1], code, "", 0)
-    assert main_job.verdict([passed, passed], []) == "All 2 parts passed."
-    assert main_job.verdict([passed, other], []) == f"1 of 2 parts did not pass: {PARTS[1].name}."
+@pytest.mark.parametrize(
+    ("codes", "worst", "status", "scope"),
+    [
+        ([0, 0, 0], 0, Status.OK, "3 parts passed"),
+        ([2, 0, 0], 2, Status.NOT_TESTED, "(tests)"),
+        ([0, 2, 3], 3, Status.FAILED, "(Hypothesis)"),
+        ([2, 3, 1], 1, Status.FAILED, "(TLC, Hypothesis)"),
+        ([0, 77, 0], 77, Status.FAILED, "(TLC)"),
+    ],
+)
+def test_the_verdict_follows_the_worst_parts_and_names_them(
+    codes: list[int], worst: int, status: Status, scope: str
+) -> None:
+    outcomes = [Outcome(part, code, 0, []) for part, code in zip(PARTS, codes, strict=False)]
+    result = Result(outcomes, is_plain=False)
+    assert (result.exit_code, result.status) == (worst, status)
+    assert result.scope.endswith(scope)
 
 
 def test_without_strace_the_suite_passes_and_names_what_it_has_left_out(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    suite = main_job.main_parts(None)[-1]
+    suite = main_parts(None)[-1]
     suite = replace(suite, command=(*suite.command, "--only=calls", "--only=power-cut"))
     monkeypatch.setenv("PATH", str(tmp_path))
-    [outcome] = main_job._run([suite], tmp_path)
+    [outcome] = processes.run_parts([suite], tmp_path)
     assert outcome.code == ExitCode.OK
-    assert re.match(
-        "Not tested here: power-cut, because .*strace", main_job.left_out(outcome.report)
-    )
+    assert outcome.summary[-1].startswith("power-cut not tested")
+    assert "strace" in outcome.summary[-1]
 
 
 def test_the_directory_must_be_writable(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -109,25 +115,16 @@ def test_the_directory_must_be_writable(tmp_path: Path, capsys: pytest.CaptureFi
     assert "name another directory" in capsys.readouterr().err
 
 
-def test_a_summary_counts_only_what_went_as_expected() -> None:
-    models: list[dict[str, object]] = [
-        {"problems": [], "expect": "ok"},
-        {"problems": [], "expect": "violates Kept"},
-        {"problems": [], "expect": "violates Told"},
-    ]
-    report = {"models": models, "tlc": "TLC 2.19", "spec": "/my/spec"}
-    report |= {"dead_actions": [], "dead_clauses": []}
-    said = main_job.summarise(report)
-    assert said.startswith("1 model held, and 2 broken designs") and "TLC 2.19 in /my/spec" in said
-    models[0]["problems"] = ["it violates an invariant"]
-    said = main_job.summarise(report)
-    assert said.startswith("0 models held") and "1 model did NOT give" in said
-    walked = {"model": "M", "examples": 0, "failure": "", "taken": 90, "edges": 90}
-    sampled = {"model": "N", "examples": 5, "failure": "", "taken": 30, "edges": 1000}
-    said = main_job.summarise({"models": [walked, sampled], "not_walked": {}})
-    assert "all 90 edges of M, and on 30 of the 1,000 edges of N" in said
-    failed = {"models": [walked, sampled | {"failure": "live differs"}], "not_walked": {}}
-    assert "differs from N: live differs" in main_job.summarise(failed)
+def test_a_summary_shows_what_went_wrong() -> None:
+    tlc, hypothesis, _ = main_parts(None)
+    model = {"name": "M", "problems": ["it violates Kept"], "expect": "ok"}
+    report = {"models": [model], "dead_actions": [], "dead_clauses": []}
+    assert summarise(tlc, report) == ["1 problem in 1 model", "M: it violates Kept"]
+
+    walked = {"model": "M", "failure": "", "taken": 90, "edges": 90}
+    failed = {"model": "N", "failure": "Traceback ...", "error": "live differs"}
+    summary = summarise(hypothesis, {"models": [walked, failed]})
+    assert summary == ["the engine differs from the specification", "live differs"]
 
 
 @pytest.mark.parametrize("everything", [[], ["--all"]])
@@ -139,14 +136,14 @@ def test_a_run_whose_parts_crash_ends_with_a_page_that_has_checked_nothing(
 ) -> None:
     """Each part ends with Python's exit code 1, which must not count as a failed check."""
     crashing = (sys.executable, "-m", "no_such_module")
-    monkeypatch.setattr(main_job, "_PROGRAMS", dict.fromkeys(main_job._PROGRAMS, crashing))
+    monkeypatch.setattr(processes, "_PROGRAMS", dict.fromkeys(processes._PROGRAMS, crashing))
     monkeypatch.setattr("lychgate_tools.tlc.toolchain.find", lambda: None)
     monkeypatch.delenv("COLUMNS", raising=False)
     (tmp_path / "index.html").write_text("the verdicts of an earlier run")
     assert dev(["run", "--report", str(tmp_path), *everything]) == ExitCode.FAULT
-    *_, handoff, _, last = capsys.readouterr().out.splitlines()
-    assert handoff.startswith("Handoff") and handoff.count("not checked") == 3
-    assert last.endswith(str(tmp_path / "index.html"))
+    out = capsys.readouterr().out
+    assert out.count("not checked") == 15 and str(tmp_path / "index.html") in out
+    assert out.splitlines()[-1].startswith("FAILED: ")
     html = (tmp_path / "index.html").read_text(encoding="utf-8")
     assert html.count("? not checked") == 15 and "No module named no_such_module" in html
 
@@ -154,10 +151,10 @@ def test_a_run_whose_parts_crash_ends_with_a_page_that_has_checked_nothing(
 @pytest.mark.parametrize(
     ("printed", "its_code", "code"),
     [
-        ("3 passed", 0, 0),
-        ("1 failed, 2 passed", 1, 1),
-        ("3 passed", 1, 1),
-        ("2 passed, 1 skipped", 0, 2),
+        ("ok: 3 passed", 0, 0),
+        ("FAILED: 1 failed, 2 passed", 1, 1),
+        ("FAILED: mypy (no test was run)", 1, 1),
+        ("ok: 2 passed, 1 skipped", 0, 2),
     ],
 )
 def test_one_part_runs_alone_and_names_the_others(
@@ -168,15 +165,13 @@ def test_one_part_runs_alone_and_names_the_others(
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    tests = ("sh", "-c", f"echo '{printed} in 0.5s'; exit {its_code}")
-    monkeypatch.setattr(main_job, "_PROGRAMS", {"./test": tests})
-    assert dev(["run", "--report", str(tmp_path), "--part", "tests"]) == code
-    out, err = capsys.readouterr()
-    assert err.startswith("This run takes about")
-    assert f"the tests: {printed}" in out
-    assert ("failed" in out) == bool(its_code)
-    assert (str(tmp_path / "tests.txt") in out) == bool(code)
-    assert "Left out: the other parts (check, machine, disk," in " ".join(out.split())
+    tests = ("sh", "-c", f"echo '{printed}'; exit {its_code}")
+    monkeypatch.setattr(processes, "_PROGRAMS", {"./test": tests})
+    assert dev(["run", "--report", str(tmp_path), "--part", "tests", "--json"]) == code
+    report = json.loads(capsys.readouterr().out)
+    [part] = report["parts"]
+    assert printed.endswith(f": {part['summary']}")
+    assert report["left_out"].startswith("check, machine, disk,")
 
 
 def test_ctrl_c_ends_the_run_and_all_that_it_has_started(tmp_path: Path) -> None:

@@ -16,7 +16,16 @@ from dev.parallel import each
 from lychgate_conformance.mutants import catalogue
 from lychgate_tools.options import positive
 from lychgate_tools.sql_server import missing_server, server_for
-from lychgate_tools.ui import ExitCode, Progress, named, print_json, table
+from lychgate_tools.ui import (
+    ExitCode,
+    Progress,
+    Status,
+    counted,
+    named,
+    print_json,
+    verdict,
+    wrapped,
+)
 from mutants import trial
 
 EXAMPLE = """./dev mutants --jobs 2
@@ -24,7 +33,7 @@ EXAMPLE = """./dev mutants --jobs 2
   ./dev mutants --search my-new-bug
 
 exit codes:
-  0 every mutant was caught   1 one was missed   2 one needs a program that is not installed"""
+  0 all were caught   1 one was missed   2 one needs a missing program"""
 
 CAUGHT, MISSED, NOT_TRIED = "caught", "MISSED", "not tried"
 
@@ -49,30 +58,53 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     """Run the suite on the chosen mutants, and fail if it misses one."""
     noted = trial.suite_mutants()
-    known = (
-        {name: mutant for name, mutant in catalogue().items() if mutant.backend}
-        if args.search
-        else noted
-    )
+    known = noted
+    if args.search:
+        known = {name: mutant for name, mutant in catalogue().items() if mutant.backend}
     names = [named("mutant", name, known).name for name in args.names] or list(noted)
+
     results: list[Result] = []
     with Progress("trying", len(names), "mutants") as progress:
         for result in each(names, partial(_try, searches=args.search), args.jobs, None):
             results.append(result)
             progress.update(len(results), result.name)
+
     counts = Counter(result.verdict for result in results)
     left_out = [] if args.names else sorted(catalogue().keys() - noted.keys())
     if args.json:
         mutants = [result._asdict() for result in sorted(results)]
         print_json({"counts": counts, "mutants": mutants, "left_out": left_out})
     else:
-        print(table(("mutant", "verdict", "kind, scenario and effect"), sorted(results)))
-        print(f"\nThe suite has caught {counts[CAUGHT]} of {len(results)} mutants.")
-        if left_out:
-            print(f"Left out: {len(left_out)} mutants for which no note names a scenario.")
+        _print(sorted(results), left_out)
+
     if counts[MISSED]:
         return ExitCode.FAILED
     return ExitCode.INCONCLUSIVE if counts[NOT_TRIED] else ExitCode.OK
+
+
+def _print(results: list[Result], left_out: list[str]) -> None:
+    """Print a row for each mutant, and the verdict."""
+    caught = [result for result in results if result.verdict == CAUGHT]
+    not_tried = [result for result in results if result.verdict == NOT_TRIED]
+    missed = [result for result in results if result.verdict == MISSED]
+
+    # The misses come last, so that they stay on the screen.
+    name_columns = max(len(result.name) for result in results)
+    for result in caught + not_tried + missed:
+        label = f"{result.name:{name_columns}}  {result.verdict}  "
+        print(*wrapped(result.detail, label, " " * len(label)), sep="\n")
+
+    print()
+    if left_out:
+        print(f"not run: {counted(len(left_out), 'mutant')} without a note `suite`")
+
+    total = counted(len(results), "mutant")
+    if missed:
+        print(verdict(Status.FAILED, f"the suite missed {len(missed)} of {total}"))
+    elif not_tried:
+        print(verdict(Status.NOT_TESTED, f"{len(not_tried)} of {total} ({len(caught)} caught)"))
+    else:
+        print(verdict(Status.OK, f"{total} caught, none missed"))
 
 
 def _try(name: str, searches: bool) -> Result:

@@ -9,12 +9,21 @@ to no code.
 from __future__ import annotations
 
 import argparse
+from collections.abc import Mapping
 from typing import Any
 
 from dev import harness
 from lychgate_tools.check.models import default_jobs
 from lychgate_tools.options import positive
-from lychgate_tools.ui import ExitCode, counted, print_json, seconds, table
+from lychgate_tools.ui import (
+    ExitCode,
+    Status,
+    counted,
+    labelled,
+    print_json,
+    seconds,
+    verdict,
+)
 
 EXAMPLE = """./dev walk DeadLetterAlone
   ./dev walk --sample DeadLetterTasks --examples 5000
@@ -48,41 +57,58 @@ def run(args: argparse.Namespace) -> int:
     failed = [row for row in report["models"] if row["failure"]]
     if args.json:
         print_json(report)
-        return ExitCode.FAILED if failed else ExitCode.OK
-    print(table(("model", "states", "edges", "taken", "time"), map(_cells, report["models"])))
-    for name, reason in report["not_walked"].items():
-        print(f"{name} was not walked, because {reason}.")
-    for row in failed:
-        print(f"\n{row['model']}: {row['failure']}\nTo repeat this, run {command_of(row)}")
-    omitted = "the models that were not named"
-    if report["not_walked"]:
-        omitted = "what is listed above, and the large models"
-    print(f"{summary(report)[:1].upper()}{summary(report)[1:]}. Left out: {omitted}.")
+    else:
+        _print(report, is_whole=not (args.models or args.sample))
     return ExitCode.FAILED if failed else ExitCode.OK
 
 
-def summary(report: dict[str, Any]) -> str:
-    """Say in one clause on which edges the engine has matched the specification."""
+def _print(report: Mapping[str, Any], is_whole: bool) -> None:
+    """Print a row for each model, what was left out, each mismatch, and the verdict."""
     rows = report["models"]
-    if failed := [row for row in rows if row["failure"]]:
-        first_line = failed[0]["failure"].splitlines()[0]
-        return f"the engine differs from {', '.join(row['model'] for row in failed)}: {first_line}"
-    shares = []
-    if walked := [row for row in rows if not row["examples"]]:
-        graphs = walked[0]["model"] if len(walked) == 1 else counted(len(walked), "model")
-        shares.append(f"all {sum(row['edges'] for row in walked):,} edges of {graphs}")
+    name_columns = max(len(row["model"]) for row in rows)
     for row in rows:
-        if row["examples"]:
-            shares.append(f"{row['taken']:,} of the {row['edges']:,} edges of {row['model']}")
-    return f"the engine matched the specification on {', and on '.join(shares)}"
+        print(_line(row, name_columns))
+
+    if is_whole:
+        omissions = [("not run", "the large models")]
+        for name, reason in report["not_walked"].items():
+            omissions.append(("", f"{name} ({reason})"))
+        print("", *labelled(omissions), sep="\n")
+
+    failed = [row for row in rows if row["failure"]]
+    for row in failed:
+        print(f"\n{row['model']}: {row['failure'].rstrip()}")
+        print(f"repeat: {command_of(row)}")
+
+    print()
+    models = counted(len(rows), "model")
+    if failed:
+        print(verdict(Status.FAILED, f"the engine differs from {len(failed)} of {models}"))
+    else:
+        taken = sum(row["taken"] for row in rows)
+        total = sum(row["edges"] for row in rows)
+        print(verdict(Status.OK, f"no mismatch in {models} ({coverage(taken, total)})"))
 
 
-def command_of(row: dict[str, Any]) -> str:
-    """Return the command that repeats the check of one model."""
-    return f"./dev walk {'--sample ' if row['examples'] else ''}{row['model']}"
-
-
-def _cells(row: dict[str, Any]) -> tuple[object, ...]:
+def _line(row: Mapping[str, Any], name_columns: int) -> str:
+    name = row["model"].ljust(name_columns)
     if row["failure"]:
-        return row["model"], row["states"], "", "FAILED", ""
-    return row["model"], row["states"], row["edges"], row["taken"], seconds(row["seconds"])
+        return f"{Status.FAILED.coloured()}  {name}  mismatch"
+
+    status = Status.OK.coloured(len(Status.FAILED.value))
+    return f"{status}  {name}  {coverage(row['taken'], row['edges'])}, {seconds(row['seconds'])}"
+
+
+def coverage(taken: int, total: int) -> str:
+    """Say how many transitions of a state graph the engine has taken."""
+    transitions = counted(total, "transition")
+    if taken < total:
+        return f"{taken:,} of {transitions} sampled"
+    return f"all {transitions}"
+
+
+def command_of(row: Mapping[str, Any]) -> str:
+    """Return the command that repeats the check of one model."""
+    if row["examples"]:
+        return f"./dev walk --sample {row['model']} --examples {row['examples']}"
+    return f"./dev walk {row['model']}"

@@ -246,6 +246,16 @@ class Status(Enum):
     OK = "ok"
     FAILED = "FAILED"
     NOT_TESTED = "not tested"
+
+    @classmethod
+    def of(cls, code: int) -> Status:
+        """Return the word for an exit code."""
+        if code == ExitCode.OK:
+            return cls.OK
+        if code in (ExitCode.INCONCLUSIVE, ExitCode.INTERRUPTED):
+            return cls.NOT_TESTED
+        return cls.FAILED
+
     INCONCLUSIVE = "inconclusive"  # The check has run, but could not decide.
 
     def coloured(self, columns: int = 0) -> str:

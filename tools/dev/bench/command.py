@@ -19,7 +19,17 @@ from dev.bench import calls, tasks
 from dev.bench.measure import Row
 from lychgate_tools.options import positive
 from lychgate_tools.sql_server import PostgresServer
-from lychgate_tools.ui import ExitCode, Progress, UserError, print_json, table
+from lychgate_tools.ui import (
+    ExitCode,
+    Progress,
+    Status,
+    UserError,
+    counted,
+    labelled,
+    print_json,
+    table,
+    verdict,
+)
 
 EXAMPLE = "./dev bench --path /srv/queue"
 
@@ -56,12 +66,23 @@ def run(args: argparse.Namespace) -> int:
     if args.json:
         print_json({"machine": machine, "rows": list(map(asdict, rows)), "left_out": no_server})
     else:
-        headers = ("lychgate", "concurrency", "peer", "ours a second", "theirs a second", "ratio")
-        print(f"{machine}\n\n{table(headers, map(_cells, rows))}")
-        print("\nA ratio above 1 means that lychgate is faster.")
-        if no_server:
-            print(f"The queues on PostgreSQL were left out: {no_server}")
+        _print(rows, machine, no_server)
     return ExitCode.INCONCLUSIVE if no_server else ExitCode.OK
+
+
+def _print(rows: list[Row], machine: str, no_server: str | None) -> None:
+    """Print a table for each workload. `no_server` says why PostgreSQL was left out, if it was."""
+    for workload in dict.fromkeys(row.what for row in rows):
+        headers = ("peer", "concurrency", "ours/s", "theirs/s", "ratio")
+        cells = [_cells(row) for row in rows if row.what == workload]
+        print(f"== {workload}\n{table(headers, cells)}\n")
+
+    notes = [("ratio", "above 1 means that lychgate is faster"), ("machine", machine)]
+    print(*labelled(notes), sep="\n")
+    if no_server:
+        print(verdict(Status.NOT_TESTED, f"the queues on PostgreSQL ({no_server})"))
+    else:
+        print(verdict(Status.OK, f"{counted(len(rows), 'comparison')} measured"))
 
 
 def _measure(directory: Path, count: int) -> list[Row]:
@@ -75,4 +96,4 @@ def _measure(directory: Path, count: int) -> list[Row]:
 
 def _cells(row: Row) -> tuple[object, ...]:
     rates = (f"{row.ours_per_second:,.0f}", f"{row.theirs_per_second:,.0f}")
-    return (row.what, row.concurrency, row.peer, *rates, f"{row.ratio:.2f}")
+    return (row.peer, row.concurrency, *rates, f"{row.ratio:.2f}")

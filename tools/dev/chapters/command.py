@@ -10,7 +10,7 @@ import argparse
 
 from dev.chapters import evidence, markdown
 from dev.chapters.chapter import ROOT
-from lychgate_tools.ui import ExitCode, Progress, print_json
+from lychgate_tools.ui import ExitCode, Progress, Status, labelled, print_json, verdict
 
 EXAMPLE = """./dev chapters
   ./dev chapters --all"""
@@ -47,6 +47,7 @@ def run(args: argparse.Namespace) -> int:
     if args.json:
         print_json({"recorded": list(outdated), "files": list(files)})
     else:
-        recorded = ", ".join(outdated) or "none"
-        print(f"The chapters are in {markdown.FOLDER}. Results that were out of date: {recorded}.")
+        if outdated:
+            print(*labelled([("recorded again", ", ".join(outdated))]), sep="\n")
+        print(verdict(Status.OK, f"{len(files)} files written to {markdown.FOLDER}"))
     return ExitCode.OK

@@ -17,12 +17,13 @@ import subprocess
 import sys
 import tempfile
 import tomllib
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from lychgate_tools.ui import ExitCode, UserError, print_json
+from lychgate_tools.ui import ExitCode, Status, UserError, counted, print_json, verdict, wrapped
 
 EXAMPLE = """./dev crash-results
   ./dev crash-results LevelDB boltons"""
@@ -68,6 +69,7 @@ def run(args: argparse.Namespace) -> int:
     chosen = [row for row in rows() if any(word in row.program for word in args.words or [""])]
     if not chosen:
         raise UserError("no program has one of these words in its name", ExitCode.USAGE)
+
     results = []
     with tempfile.TemporaryDirectory(prefix="lychgate-results-") as scratch:
         for number, row in enumerate(chosen):
@@ -75,13 +77,25 @@ def run(args: argparse.Namespace) -> int:
             status, seen = _repeat(row, Path(scratch, str(number)), packages)
             results.append({"program": row.program, "status": status, "seen": seen})
             out = sys.stderr if args.json else sys.stdout
-            print(f"{status:12}  {row.program}: {seen}", file=out, flush=True)
+            lines = wrapped(f"{row.program}: {seen}", f"{status:14}", " " * 14, stream=out)
+            print(*lines, sep="\n", file=out, flush=True)
+
+    code, scope = _conclusion(Counter(result["status"] for result in results))
     if args.json:
         print_json(results)
-    statuses = {result["status"] for result in results}
-    if "DIFFERS" in statuses:
-        return ExitCode.FAILED
-    return ExitCode.INCONCLUSIVE if "NOT MEASURED" in statuses else ExitCode.OK
+    else:
+        print(f"\n{verdict(Status.of(code), scope)}")
+    return code
+
+
+def _conclusion(statuses: Counter[str]) -> tuple[ExitCode, str]:
+    """Return the exit code and the words of the verdict, from the number of rows by status."""
+    total = counted(statuses.total(), "row")
+    if statuses["DIFFERS"]:
+        return ExitCode.FAILED, f"{statuses['DIFFERS']} of {total} differed from the page"
+    if statuses["NOT MEASURED"]:
+        return ExitCode.INCONCLUSIVE, f"{statuses['NOT MEASURED']} of {total} (none differed)"
+    return ExitCode.OK, f"{total} of the page reproduced"
 
 
 def _repeat(row: ProgramRow, place: Path, packages: Path) -> tuple[str, str]:

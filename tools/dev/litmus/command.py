@@ -8,6 +8,7 @@ is missing, it says which, and ends with exit code 2.
 from __future__ import annotations
 
 import argparse
+import sys
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -18,10 +19,19 @@ from dev.litmus.filesystems import FILE_SYSTEMS, FileSystem
 from dev.litmus.handbook import PROGRAMS, rewritten
 from dev.litmus.judge import Judge, LitmusVerdict
 from dev.litmus.real import variants
+from lychgate_tools import ui
 from lychgate_tools.litmus.program import Litmus
 from lychgate_tools.litmus.programs import BY_NAME
 from lychgate_tools.options import duration
-from lychgate_tools.ui import ExitCode, Progress, UserError, named, print_json, table
+from lychgate_tools.ui import (
+    ExitCode,
+    Progress,
+    Status,
+    UserError,
+    named,
+    print_json,
+    shortened,
+)
 
 EXAMPLE = """./dev litmus append-in-block replace-no-fsync --fs ext4
   ./dev litmus --list"""
@@ -66,7 +76,11 @@ def run(args: argparse.Namespace) -> int:
         _list(programs, args.json)
         return ExitCode.OK
     if args.handbook:
-        return _handbook(args.handbook)
+        _update_handbook(args.handbook)
+        if not args.json:
+            print(ui.verdict(Status.OK, f"tables of {args.handbook} updated"))
+        return ExitCode.OK
+
     chosen = [named("file system", name, FILE_SYSTEMS) for name in args.fs or () if name != "all"]
     systems = [
         system
@@ -92,16 +106,13 @@ def run(args: argparse.Namespace) -> int:
     # We write before we print, in case nobody reads the output to the end.
     if args.write and complete:
         page.write(Path(args.write), page.data(runs, bounds), PROGRAMS)
+    elif args.write:
+        print(f"{args.write} was not written: some file systems are missing", file=sys.stderr)
     _print(runs, bounds, lacking, code, args)
-    if args.write and not complete:
-        raise UserError(
-            f"{args.write} was not written, because not every file system could be tested",
-            ExitCode.INCONCLUSIVE,
-        )
     return code
 
 
-def _handbook(path: Path) -> int:
+def _update_handbook(path: Path) -> None:
     """Update the tables of the crash handbook at `path` from the checkout's measurements."""
     try:
         measured = page.read(Path(__file__).parents[3] / "docs/reference/litmus.md")
@@ -110,7 +121,6 @@ def _handbook(path: Path) -> int:
         raise UserError(f"cannot update {path}: {error.strerror}: {error.filename}") from error
     except ValueError as error:
         raise UserError(f"{path} has no place for the tables: {error}") from error
-    return ExitCode.OK
 
 
 def _print(
@@ -130,10 +140,7 @@ def _print(
             for verdict in system_run.verdicts:
                 print(report.details(verdict))
         print()
-    if runs:
-        print(report.text(runs, bounds))
-    for name, why in absent.items():
-        print(f"{name}: NOT MEASURED: {why}")
+    print(report.text(runs, bounds, absent))
 
 
 def _run(
@@ -170,5 +177,8 @@ def _list(programs: list[Litmus], as_json: bool) -> None:
             ]
         )
         return
-    rows = [(program.name, program.files or report.EMPTY, program.steps) for program in programs]
-    print(table(("program", "start", "steps"), rows))
+
+    name_columns = max(len(program.name) for program in programs)
+    for program in programs:
+        start = program.files or report.EMPTY
+        print(shortened(f"{program.name:{name_columns}}  {program.steps}  from {start}"))

@@ -14,7 +14,16 @@ from dev.results.stores import Measured, measure, store_named
 from examples.third_party import all_stores, spec
 from lychgate_tools.options import positive
 from lychgate_tools.sql_server import PostgresServer
-from lychgate_tools.ui import ExitCode, Progress, named, print_json
+from lychgate_tools.ui import (
+    ExitCode,
+    Progress,
+    Status,
+    counted,
+    labelled,
+    named,
+    print_json,
+    verdict,
+)
 
 EXAMPLE = """./dev results --store diskcache_store:Full
   ./dev results --store pgqueuer==0.25.0
@@ -54,9 +63,32 @@ def run(args: argparse.Namespace) -> int:
         page.write(Path(args.write), page.read(Path(args.write)) | data)
     if args.json:
         print_json({"stores": [asdict(measured) for measured in data.values()]})
-    elif args.write is None:
-        print(page.render(data), end="")
+    else:
+        _print(list(data.values()), len(wanted), args.write)
     return ExitCode.OK if len(names) == len(wanted) else ExitCode.INCONCLUSIVE
+
+
+def _print(stores: list[Measured], wanted: int, written_page: str | None) -> None:
+    """Print the outcomes of each store, and how many of the `wanted` stores were measured."""
+    for store in stores:
+        print(f"{store.spec.removeprefix('examples.third_party.')} ({store.version})")
+        for kind, outcome in store.outcomes.items():
+            if outcome.bug:
+                print(*labelled([(kind, outcome.bug.text)], "  "), sep="\n")
+                print(f"    repeat: {outcome.command}")
+            else:
+                detail = outcome.reason or counted(outcome.runs, "run")
+                print(*labelled([(kind, f"{outcome.verdict} ({detail})")], "  "), sep="\n")
+        print()
+
+    if written_page:
+        print(f"written: {written_page}")
+
+    total = counted(wanted, "store")
+    if len(stores) < wanted:
+        print(verdict(Status.NOT_TESTED, f"{wanted - len(stores)} of {total} (not installed)"))
+    else:
+        print(verdict(Status.OK, f"{total} measured (a finding does not fail this command)"))
 
 
 def _available(names: list[str]) -> list[str]:
@@ -73,8 +105,8 @@ def _available(names: list[str]) -> list[str]:
             continue
         available.append(name)
 
-    for package in sorted(missing):
-        print(f"{package} is left out, because it is not installed or too old.", file=sys.stderr)
+    if missing:
+        print(f"not installed or too old: {', '.join(sorted(missing))}", file=sys.stderr)
     return available
 
 

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from dev.site.links import broken
 from dev.site.sources import site_sources
-from lychgate_tools.ui import ExitCode, UserError, counted, print_json
+from lychgate_tools.ui import ExitCode, Status, UserError, counted, print_json, verdict
 
 EXAMPLE = "./dev site site/"
 
@@ -33,7 +33,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     target: Path = args.directory
     _prepare(target)
-    print("Sphinx is building the site.", file=sys.stderr, flush=True)
+    print("building the site with Sphinx", file=sys.stderr, flush=True)
     problems = _run_sphinx(target) + broken(target)
     pages = len(list(target.rglob("*.html")))
     if args.json:
@@ -41,8 +41,11 @@ def run(args: argparse.Namespace) -> int:
     else:
         for problem in problems:
             print(problem)
-        print(f"The site has {pages} pages, and {counted(len(problems), 'problem')}.")
-        print(f"Open {target / 'index.html'} in a browser.")
+        print(f"open: {target / 'index.html'}")
+        if problems:
+            print(verdict(Status.FAILED, f"{counted(len(problems), 'problem')} in {pages} pages"))
+        else:
+            print(verdict(Status.OK, f"{pages} pages, no warning and no broken link"))
     return ExitCode.FAILED if problems else ExitCode.OK
 
 

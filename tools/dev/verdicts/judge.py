@@ -1,7 +1,7 @@
-"""The verdicts on each protocol, as read from the reports of one run.
+"""The verdicts on each protocol, as read from the JSON reports of one run.
 
-A verdict is made of findings, and each finding comes from one entry of a report. Whatever a report
-lacks counts as not checked.
+A verdict rests on pieces of evidence, each of which comes from one entry of a report. Whatever a
+report lacks counts as not checked.
 """
 
 from __future__ import annotations
@@ -10,53 +10,81 @@ from collections.abc import Mapping, Sequence
 from enum import Enum
 from typing import Any, NamedTuple
 
+from dev import walk
 from dev.verdicts.protocols import MODEL, PROTOCOLS, TWO_TASKS, Protocol
 from lychgate_tools.ui import counted
 
 Report = Mapping[str, Any]
+"""The JSON that a command has printed, or one object within it."""
 
-CHECKS = ("TLC", "Hypothesis machine", "conformance suite")
+CHECKS = ("TLC", "Hypothesis", "conformance")
+"""The headers of the table's columns, in the order of `Verdicts`."""
 
 
 class Status(Enum):
+    """The result in one cell of the table. The values appear in the JSON."""
+
     PASSED = "passed"
     PARTLY_CHECKED = "partly checked"
     NOT_CHECKED = "not checked"
     FAILED = "FAILED"
 
+    @property
+    def word(self) -> str:
+        """The text of the cell."""
+        return "ok" if self is Status.PASSED else self.value
 
-class Finding(NamedTuple):
-    """One result, as a sentence in which backticks mark code."""
+    @property
+    def tone(self) -> str:
+        """The name of its colour, both in a terminal and in the page's style sheet."""
+        if self is Status.PASSED:
+            return "good"
+        if self is Status.FAILED:
+            return "bad"
+        return "note"
+
+
+class Evidence(NamedTuple):
+    """One result, as a phrase in which backticks mark code."""
 
     status: Status
-    sentence: str
+    text: str
 
 
 class Verdict(NamedTuple):
-    """What one check has found about one protocol. `amount` says how much of it has passed."""
+    """What one check has found about one protocol."""
 
-    findings: Sequence[Finding]
-    amount: str = ""
+    evidence: Sequence[Evidence]
 
     @property
     def status(self) -> Status:
-        statuses = {finding.status for finding in self.findings}
+        statuses = {piece.status for piece in self.evidence}
         if Status.FAILED in statuses:
             return Status.FAILED
         if statuses == {Status.PASSED}:
             return Status.PASSED
-        return Status.PARTLY_CHECKED if Status.PASSED in statuses else Status.NOT_CHECKED
+        if Status.PASSED in statuses:
+            return Status.PARTLY_CHECKED
+        return Status.NOT_CHECKED
 
-    def __str__(self) -> str:
-        is_passed = self.status is Status.PASSED
-        return f"passed: {self.amount}" if is_passed else self.status.value
+
+class Verdicts(NamedTuple):
+    """The verdicts of the three checks on one protocol."""
+
+    tlc: Verdict
+    machine: Verdict
+    suite: Verdict
 
 
 class Row(NamedTuple):
-    """The verdicts on one protocol, in the order of `CHECKS`."""
+    """One row of the table."""
 
     protocol: Protocol
-    verdicts: tuple[Verdict, Verdict, Verdict]
+    verdicts: Verdicts
+
+    @property
+    def has_passed(self) -> bool:
+        return all(verdict.status is Status.PASSED for verdict in self.verdicts)
 
 
 class Reports(NamedTuple):
@@ -67,143 +95,147 @@ class Reports(NamedTuple):
     suite: Report | None
 
 
-_NO_REPORT = Verdict([Finding(Status.NOT_CHECKED, "This run has no report of this check.")])
+_NO_REPORT = Verdict([Evidence(Status.NOT_CHECKED, "no report")])
 
-# The step at which the machine notices a bug may belong to another protocol than the bug.
-WHY_ALL_FAIL = (
-    "The code differs from the specification. The machine runs all five protocols together, so it "
-    "cannot tell which of them has the bug."
-)
-MACHINE_FAILED = Verdict([Finding(Status.FAILED, WHY_ALL_FAIL)])
+WHY_ALL_FAIL = "Hypothesis runs all five protocols, and cannot tell which has the bug"
+MACHINE_FAILED = Verdict([Evidence(Status.FAILED, "mismatch in this or another protocol")])
 
 
 def rows(reports: Reports) -> list[Row]:
     """Return a row for each protocol."""
-    tlc, machine, suite = reports
-    return [
-        Row(
-            protocol,
-            (
-                _tlc(protocol, tlc) if tlc else _NO_REPORT,
-                _machine(protocol, machine) if machine else _NO_REPORT,
-                _suite(protocol, suite) if suite else _NO_REPORT,
-            ),
+    table = []
+    for protocol in PROTOCOLS:
+        verdicts = Verdicts(
+            tlc=_tlc(protocol, reports.tlc),
+            machine=_machine(protocol, reports.machine),
+            suite=_suite(protocol, reports.suite),
         )
-        for protocol in PROTOCOLS
-    ]
+        table.append(Row(protocol, verdicts))
+    return table
 
 
 # --- TLC --------------------------------------------------------------------------------------
 
 
-def _tlc(protocol: Protocol, report: Report) -> Verdict:
+def results_by_model(tlc: Report) -> dict[str, Report]:
+    """Return the entries of a report of `lychgate check`, by the names of their models."""
+    return {result["name"]: result for result in tlc["models"]}
+
+
+def _tlc(protocol: Protocol, report: Report | None) -> Verdict:
     """Return TLC's verdict on a protocol: two correct models hold, and its broken one fails."""
-    results = {result["name"]: result for result in report["models"]}
-    findings = [
+    if report is None:
+        return _NO_REPORT
+
+    results = results_by_model(report)
+    evidence = [
         _guarantees(protocol, results.get(MODEL)),
         _model(TWO_TASKS, results.get(TWO_TASKS)),
         _model(protocol.broken_model, results.get(protocol.broken_model)),
     ]
-    return Verdict(findings, counted(len(findings), "model"))
+    return Verdict(evidence)
 
 
-def _guarantees(protocol: Protocol, result: Report | None) -> Finding:
+def _guarantees(protocol: Protocol, result: Report | None) -> Evidence:
     """Say whether the guarantees of one protocol hold in the model of all five."""
     if result is None:
         return _model(MODEL, result)
+
+    # TLC stops at the first violation. That fails each protocol on which the violated guarantee
+    # rests, and leaves the others unchecked.
     violated = result["verdict"].removeprefix("violates ")
-    resting = [candidate for candidate in PROTOCOLS if violated in candidate.guarantees]
-    if protocol in resting:
-        others = f" and on {counted(len(resting) - 1, 'other')}" if len(resting) > 1 else ""
-        sentence = f"`{MODEL}` violates `{violated}`, which rests on this protocol{others}."
-        return Finding(Status.FAILED, sentence)
-    if resting:
-        return Finding(
-            Status.NOT_CHECKED, f"TLC stopped early in `{MODEL}`, because `{violated}` is violated."
-        )
+    if violated in protocol.guarantees:
+        return Evidence(Status.FAILED, f"`{MODEL}`: violates `{violated}`")
+    if any(violated in other.guarantees for other in PROTOCOLS):
+        return Evidence(Status.NOT_CHECKED, f"`{MODEL}`: stopped at a violation of `{violated}`")
     if result["problems"]:
         return _model(MODEL, result)
+
+    # A model also holds if somebody has removed a guarantee from its configuration.
     checked = result["conditions_reached"] + result["conditions_not_judged"]
-    if missing := [name for name in protocol.guarantees if name not in checked]:
-        return Finding(Status.NOT_CHECKED, f"`{MODEL}` does not check {_listed(missing)}.")
-    hold = "holds" if len(protocol.guarantees) == 1 else "hold"
+    missing = [name for name in protocol.guarantees if name not in checked]
+    if missing:
+        return Evidence(Status.NOT_CHECKED, f"`{MODEL}`: does not check {_listed(missing)}")
+
     states = counted(result["distinct"], "state")
-    return Finding(
-        Status.PASSED, f"{_listed(protocol.guarantees)} {hold} in all {states} of `{MODEL}`."
-    )
+    return Evidence(Status.PASSED, f"`{MODEL}`: {_listed(protocol.guarantees)} in all {states}")
 
 
-def _model(name: str, result: Report | None) -> Finding:
+def _model(name: str, result: Report | None) -> Evidence:
     """Say whether TLC gave the expected result for one model."""
     if result is None:
-        return Finding(Status.NOT_CHECKED, f"TLC did not check `{name}`.")
-    if result["verdict"].startswith("error"):
-        reason = result["detail"] or result["verdict"]
-        return Finding(Status.NOT_CHECKED, f"TLC could not finish `{name}`: {reason}")
+        return Evidence(Status.NOT_CHECKED, f"`{name}`: not run")
+
+    # TLC's verdict is "ok", "violates PROPERTY" or "error KIND".
+    verdict = result["verdict"]
+    if verdict.startswith("error"):
+        return Evidence(Status.NOT_CHECKED, f"`{name}`: unfinished ({result['detail'] or verdict})")
     if result["problems"]:
-        return Finding(
-            Status.FAILED, f"`{name}` gives a wrong result: {'; '.join(result['problems'])}"
-        )
-    if result["expect"] == "ok":
-        return Finding(
-            Status.PASSED, f"The model `{name}` holds in {counted(result['distinct'], 'state')}."
-        )
-    violated = result["verdict"].removeprefix("violates ")
-    return Finding(Status.PASSED, f"The broken design `{name}` violates `{violated}`, as it must.")
+        return Evidence(Status.FAILED, f"`{name}`: {'; '.join(result['problems'])}")
+    if verdict == "ok":
+        return Evidence(Status.PASSED, f"`{name}`: holds in {counted(result['distinct'], 'state')}")
+
+    violated = verdict.removeprefix("violates ")
+    return Evidence(Status.PASSED, f"`{name}`: violates `{violated}`, as intended")
 
 
 # --- the Hypothesis machine -------------------------------------------------------------------
 
 
-def _machine(protocol: Protocol, report: Report) -> Verdict:
-    """Return the Hypothesis machine's verdict, from the edges it took of a protocol's actions."""
+def _machine(protocol: Protocol, report: Report | None) -> Verdict:
+    """Return the machine's verdict: it has taken each action of the protocol without a mismatch."""
+    if report is None:
+        return _NO_REPORT
+    # The step at which the machine notices a bug may belong to another protocol than the bug.
     if any(row["failure"] for row in report["models"]):
         return MACHINE_FAILED
-    rows = report["models"]
-    actions = protocol.actions
-    findings, untried, total = [], list(actions), 0
-    for row in rows:
-        shares = {action: row["actions"][action] for action in actions if action in row["actions"]}
-        if tried := [action for action, share in shares.items() if share["taken"]]:
-            taken, edges = (
-                sum(coverage[count] for coverage in shares.values()) for count in ("taken", "edges")
-            )
-            share = f"{taken:,} of {counted(edges, 'edge')} of {_listed(tried)}"
-            findings.append(
-                Finding(Status.PASSED, f"The code matched `{row['model']}` on {share}.")
-            )
-            untried, total = [action for action in untried if action not in tried], total + taken
-    if untried:
-        findings.append(Finding(Status.NOT_CHECKED, f"No example took {_listed(untried, 'or')}."))
-    return Verdict(findings, counted(total, "edge"))
+
+    evidence = []
+    for row in report["models"]:
+        taken = _transitions(row, protocol.actions, "taken")
+        if taken:
+            coverage = walk.coverage(taken, _transitions(row, protocol.actions, "edges"))
+            evidence.append(Evidence(Status.PASSED, f"`{row['model']}`: {coverage}, no mismatch"))
+
+    for action in protocol.actions:
+        if not any(_transitions(row, [action], "taken") for row in report["models"]):
+            evidence.append(Evidence(Status.NOT_CHECKED, f"`{action}`: never taken"))
+    return Verdict(evidence)
+
+
+def _transitions(row: Report, actions: Sequence[str], count: str) -> int:
+    """Count one model's transitions of these actions: those "taken", or all of its "edges"."""
+    return sum(counts[count] for action, counts in row["actions"].items() if action in actions)
 
 
 # --- the conformance suite --------------------------------------------------------------------
 
 
-def _suite(protocol: Protocol, report: Report) -> Verdict:
-    """Return the conformance suite's verdict, from the scenarios and faults of a protocol."""
+def _suite(protocol: Protocol, report: Report | None) -> Verdict:
+    """Return the suite's verdict: each scenario of the protocol passes with each of its faults."""
+    if report is None:
+        return _NO_REPORT
+
     guarantees = {guarantee["kind"]: guarantee for guarantee in report["guarantees"]}
-    findings = [_sweep(guarantees[kind], name) for kind, name in protocol.sweeps]
-    tallies = (guarantees[kind]["scenarios"].get(name, {}) for kind, name in protocol.sweeps)
-    return Verdict(findings, counted(sum(tally.get("passed", 0) for tally in tallies), "run"))
+    evidence = []
+    for scenario in protocol.scenarios:
+        for kind in protocol.fault_kinds:
+            evidence.append(_scenario(scenario, guarantees[kind]))
+    return Verdict(evidence)
 
 
-def _sweep(guarantee: Report, name: str) -> Finding:
-    """Say whether the scenario `name` has passed under the kind of fault of `guarantee`."""
-    subject = f"The scenario `{name}` with `{guarantee['kind']}`"
+def _scenario(name: str, guarantee: Report) -> Evidence:
+    """Say whether a scenario has passed. `guarantee` has the results of one kind of fault."""
+    label = f"`{name}`, {guarantee['kind']}"
     tally = guarantee["scenarios"].get(name, {})
-    if failed := tally.get("failed"):
-        return Finding(Status.FAILED, f"{subject} failed in {counted(failed, 'run')}.")
-    if passed := tally.get("passed"):
-        return Finding(Status.PASSED, f"{subject} passed {counted(passed, 'run')}.")
-    reason = guarantee["reason"] or "none of its runs could be judged"
-    return Finding(Status.NOT_CHECKED, f"{subject} was not tested: {reason}")
+    if tally.get("failed"):
+        return Evidence(Status.FAILED, f"{label}: {counted(tally['failed'], 'run')} failed")
+    if tally.get("passed"):
+        return Evidence(Status.PASSED, f"{label}: {counted(tally['passed'], 'run')} passed")
+
+    reason = guarantee["reason"] or "no run could be judged"
+    return Evidence(Status.NOT_CHECKED, f"{label}: not tested ({reason})")
 
 
-# --- words ------------------------------------------------------------------------------------
-
-
-def _listed(names: Sequence[str], conjunction: str = "and") -> str:
-    *first, last = [f"`{name}`" for name in names]
-    return f"{', '.join(first)} {conjunction} {last}" if first else last
+def _listed(names: Sequence[str]) -> str:
+    return ", ".join(f"`{name}`" for name in names)
