@@ -97,9 +97,11 @@ def _examples() -> Iterator[object]:
     readme, *other_pages = PAGES
     for block in blocks(readme):
         marks = [needs_injector] if "$ lychgate conform" in block.text else []
+        name = f"{readme.name}:{block.line}"
         if "$ lychgate crash" in block.text:
+            name = "front-page-crash"  # CI repeats the tests named README without strace.
             marks.append(needs_strace)
-        yield pytest.param([block], marks=marks, id=f"{readme.name}:{block.line}")
+        yield pytest.param([block], marks=marks, id=name)
     for page in other_pages:
         marks = [] if page.name == "first-queue.md" else [pytest.mark.slow]
         yield pytest.param(blocks(page), marks=marks, id=page.name)
