@@ -77,9 +77,11 @@ def test_the_site_builds_without_a_warning_and_works(tmp_path: Path, browser: Br
     browser.open(site / "source/spec/DeadLetter.tla.html")
     assert "MODULE DeadLetter" in browser.js("document.querySelector('pre').innerText")
     check_the_search(site, browser)
+    check_the_links_to_the_puzzle(site, browser)
     check_the_table_of_guarantees(site, browser)
     for chapter in chapters():
         check_that_no_line_of_code_wraps(chapter, site, browser)
+        check_that_each_step_fits_a_projector(chapter, site, browser)
         check_each_switch(chapter, site, browser)
     for width, scheme in (320, "light"), (390, "dark"), (800, "light"), (1280, "dark"):
         check_that_pages_fit_the_screen(width, scheme, site, browser)
@@ -93,6 +95,17 @@ def check_the_search(site: Path, browser: Browser) -> None:
         browser.wait_for(f"""document.querySelector('#search-results a[href*="{page}"]')""")
     browser.open(site / "index.html")
     browser.errors.clear()  # Without a server, the search cannot load the excerpts of its results.
+
+
+def check_the_links_to_the_puzzle(site: Path, browser: Browser) -> None:
+    """The sidebar, the front page and the lecture lead to "Can you save a file?"."""
+    places = ("index", ".sidebar-tree"), ("index", "article"), ("docs/how-to/lecture", "article")
+    for page, part in places:
+        browser.open(site / f"{page}.html")
+        browser.js(f"""document.querySelector('{part} a[href$="save-a-file.html"]').click()""")
+        browser.wait_for(
+            "document.querySelector('#calls button') && document.readyState == 'complete'"
+        )
 
 
 def check_the_table_of_guarantees(site: Path, browser: Browser) -> None:
@@ -138,6 +151,19 @@ def check_that_no_line_of_code_wraps(chapter: Chapter, site: Path, browser: Brow
     browser.js("document.querySelectorAll('.panel').forEach((it) => it.classList.add('current'))")
     lines = "[...document.querySelectorAll('.excerpt > .lines > *')]"
     assert len(set(browser.js(f"{lines}.map((line) => line.offsetHeight)")) - {0}) == 1
+
+
+def check_that_each_step_fits_a_projector(chapter: Chapter, site: Path, browser: Browser) -> None:
+    """Each step and the buttons above it are visible at once, with the switch off or on."""
+    browser.resize(1280, 720)
+    browser.open(site / f"docs/explanation/how-it-works/{chapter.name}.html", "?projector")
+    stepper = f"""document.querySelector('.stepper[aria-label="{chapter.title}"]')"""
+    for step in chapter.steps:
+        assert browser.js(f"{stepper}.offsetHeight") <= 720, step.name
+        if step.switch:
+            browser.js(f"{stepper}.querySelector('.current > .switch > label').click()")
+            assert browser.js(f"{stepper}.offsetHeight") <= 720, step.switch
+        browser.js(f"""{stepper}.querySelector(':scope > .controls > [data-move="1"]').click()""")
 
 
 def check_each_switch(chapter: Chapter, site: Path, browser: Browser) -> None:

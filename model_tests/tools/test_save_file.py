@@ -46,7 +46,12 @@ def test_by_keyboard_and_by_address(browser: Browser, tmp_path: Path) -> None:
     tile = "document.querySelectorAll('#tiles .good, #tiles .bad').length"
     (tmp_path / "page.html").write_text(page(), encoding="utf-8")
     browser.open(tmp_path / "page.html")
-    # The file may be new or old, because the page starts without the directory fsync.
+    assert browser.js(tile) == 0, "the page must open with the question"
+    browser.js("document.querySelector('[data-call=s] .call').click()")
+    assert browser.js(tile) == 4
+
+    # Without the directory fsync, the file may be new or old.
+    browser.open(tmp_path / "page.html", "?again#owfrds.d.s.0")
     assert browser.js(tile) == 2
     browser.js("document.querySelector('[data-call=d] .small').click()")
     assert browser.js("document.activeElement.textContent") == "✓"

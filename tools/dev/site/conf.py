@@ -49,10 +49,16 @@ class TlaLexer(RegexLexer):  # type: ignore[misc]  # Pygments has no type annota
     }
 
 
+def _choose_template(_app: Any, page: str, *_context: object) -> str | None:
+    """Render the puzzle without the theme, so that teachers can project it or embed it."""
+    return "save-a-file.html" if page == "save-a-file" else None
+
+
 def setup(app: Any) -> None:
-    """Tell Sphinx about our lexers, and about the files that it must copy unchanged."""
+    """Tell Sphinx about our lexers, style sheet and templates."""
     app.add_lexer("tla", TlaLexer)
     for kind in ("names", "wal", "dead", "lock", "protocol"):  # Tests find their examples by these.
         app.add_lexer(kind, TextLexer)
     app.config.html_static_path = [str(app.srcdir / "static")]
-    app.config.html_extra_path = [str(app.srcdir / "extra")]
+    app.config.templates_path = [str(app.srcdir / "templates")]
+    app.connect("html-page-context", _choose_template)

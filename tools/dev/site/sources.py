@@ -26,6 +26,8 @@ API_ENTRY = re.compile(r"(?m)^- \[`([\w.]+)`\]\(\.\./\.\./(.*)\)$")
 
 _PAGES = ("*.md", "docs/**/*.md", "spec/README.md", "spec/*/README.md", "model_tests/README.md")
 _LINK = re.compile(r"\]\(([\w./-]+)(#[\w-]+)?\)")
+# GitHub cannot run the puzzle, so the checkout links to the part of the lecture that describes it.
+_LINK_TO_PUZZLE = re.compile(r"\]\([\w./-]*#can-you-save-a-file\)")
 _LEXERS = {".py": "python", ".tla": "tla", ".cfg": "tla", ".rb": "ruby", ".mjs": "js", ".c": "c"}
 _ABOUT_LESSONS = (
     "Each lesson is a program of a few calls. Guess how it can end, and then step through it to "
@@ -88,15 +90,20 @@ def _autodoc(name: str, path: str) -> str:
 
 
 def _navigation(index: str) -> str:
-    """Return the groups of the side bar. Most are the sections of docs/README.md, the `index`."""
-    groups = {
-        "Learn": [f"{markdown.FOLDER}/README", f"{markdown.FOLDER}/*", "lessons", "guarantees"]
-    }
+    """Return the groups of the sidebar. Most are the sections of docs/README.md, the `index`."""
+    groups = {}
     for section in index.split("\n## ")[1:]:
         names = re.findall(r"\]\(([\w-]+/[\w-]+)\.md\)", section)
         groups[section.partition("\n")[0]] = [f"docs/{name}" for name in names]
+
+    overview_and_chapters = [f"{markdown.FOLDER}/README", f"{markdown.FOLDER}/*"]
+    groups["Tutorials"].insert(1, "save-a-file")
+    groups["Tutorials"].append("lessons")
+    groups["Explanation"] = [*overview_and_chapters, "guarantees", *groups["Explanation"]]
+    groups["Reference"].append("docs/README")
     groups["Specification"] = ["spec/README", "spec/*/README"]
-    groups["Project"] = ["docs/README", "CONTRIBUTING", "model_tests/README"]
+    for_maintainers = groups.pop("For maintainers")  # This group comes last.
+    groups["For maintainers"] = ["CONTRIBUTING", *for_maintainers, "model_tests/README"]
     return "".join(
         _directive("toctree", "\n".join([f":caption: {title}", ":hidden:", ":glob:", "", *names]))
         for title, names in groups.items()
@@ -110,7 +117,9 @@ def _teaching_pages() -> dict[str, str]:
     pages = {
         "lessons.md": f"# Lessons\n\n{_ABOUT_LESSONS}\n{_directive('toctree', contents)}",
         "guarantees.md": f"# What your file system guarantees\n{table}",
-        "extra/save-a-file.html": save_file.page(),
+        # The sidebar and the search read the Markdown, and the browser gets the template.
+        "save-a-file.md": f"# Can you save a file?\n\n{save_file.ABOUT}\n",
+        "templates/save-a-file.html": "{% raw %}" + save_file.page() + "{% endraw %}",
     }
     for name, lesson in LESSONS.items():
         body = _raw(f"{render.as_html(lesson)}\n<script>{render.SCRIPT}</script>")
@@ -133,6 +142,7 @@ def _with_linked_files(name: str, text: str) -> dict[str, str]:
         return f"](/{target})"
 
     text = _LINK.sub(relink, text)
+    text = _LINK_TO_PUZZLE.sub("](/save-a-file.md)", text)
     for lesson in LESSONS:
         command = f"`lychgate explain {lesson}`"
         text = text.replace(command, f"[{command}](/lesson-{lesson}.md)")
