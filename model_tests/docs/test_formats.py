@@ -71,7 +71,7 @@ def test_dead_lines(text: str) -> None:
     assert is_valid(line + b"\n")
     dead = parse_dead(JSON, line[9:])
     assert dead is not None and dead_line(JSON, dead) == line + b"\n"
-    table = re.findall(r"^\| `(\w+)` \| (?:text|whole|time|the context)", PAGE, re.MULTILINE)
+    table = re.findall(r"^\| `(\w+)` \| (?:text|integer|time|the context)", PAGE, re.MULTILINE)
     keys = re.findall(r'[{,]"(\w+)":', text.partition('"context":')[0] + '"context":')
     expected = [key for key in table if key != "traceback" or dead.traceback]
     assert keys == expected or '"codec"' in text

@@ -43,8 +43,8 @@ def _switch(switch: Switch) -> str:
 <div class="consequences">
 {draw.paragraph("violated", damage.violation, "✗")}
 <div class="sides"><div class="pictures">{figure(damage.files)}</div>
-<div class="code">{"".join(map(draw.excerpt, consequences.gap))}</div></div>
-{draw.paragraph("said", f"{switch.effect} {consequences.counterexample.verdict}")}
+<div class="code">{"".join(map(draw.excerpt, consequences.gap))}
+{draw.paragraph("said", f"{switch.effect} {consequences.counterexample.verdict}")}</div></div>
 <details><summary>How the story gets to this picture</summary>{trace}
 {draw.paragraph("said", traces.shortest(switch))}</details>
 {machine}
