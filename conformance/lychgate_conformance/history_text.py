@@ -29,9 +29,9 @@ def events_of(run: Run, calls: Sequence[Call], violation: Violation | None = Non
     calls = [call for call in calls if call.code != "unsupported"]
 
     # The judge may have copied the wrong call, so only the time of its start identifies it.
-    remarks = {}
+    violations = {}
     if violation is not None and violation.call is not None:
-        remarks[violation.call.begun] = violation.remark
+        violations[violation.call.begun] = violation
 
     by_time: dict[int, Event] = {}
     last_calls: dict[int, Call] = {}
@@ -39,13 +39,13 @@ def events_of(run: Run, calls: Sequence[Call], violation: Violation | None = Non
         previous = last_calls.get(call.operation.worker)
         last_calls[call.operation.worker] = call
         faults = [injected for injected in run.injected if injected.call is call]
-        remark = remarks.get(call.begun, "")
+        wrong = violations.get(call.begun)
 
         if _is_interleaved(call, calls):
             by_time[call.begun] = _start(call, faults)
-            by_time[call.ended] = _end(call, f"... {call.method}", faults, remark)
-        elif faults or remark or not call.returned:
-            by_time[call.begun] = _end(call, call_text(call), faults, remark)
+            by_time[call.ended] = _end(call, f"... {call.method}", faults, wrong)
+        elif faults or wrong or not call.returned:
+            by_time[call.begun] = _end(call, call_text(call), faults, wrong)
         elif not _is_implied(call, previous, calls[index + 1 : index + 2]):
             by_time[call.begun] = _uneventful(call, previous)
     return [by_time[time] for time in sorted(by_time)]
@@ -99,7 +99,9 @@ def _start(call: Call, faults: Sequence[InjectedFault]) -> Event:
     return Event(call.operation.worker, call_text(call), outcome, is_fault=bool(pauses))
 
 
-def _end(call: Call, action: str, faults: Sequence[InjectedFault], remark: str) -> Event:
+def _end(
+    call: Call, action: str, faults: Sequence[InjectedFault], wrong: Violation | None
+) -> Event:
     """Return the event for the end of a call, with its faults and then its reply."""
     parts: list[str] = []
     was_killed = False
@@ -108,8 +110,12 @@ def _end(call: Call, action: str, faults: Sequence[InjectedFault], remark: str) 
             parts.append(_effect_text(injected))
         was_killed |= injected.fault.kind is FaultKind.KILL
 
-    if not was_killed:
+    if wrong and call.code and call.reply["error"]["message"] in wrong.text:
+        parts.append(f"error {call.code}")  # The finding's heading has the whole message.
+    elif not was_killed:
         parts.append(_reply_text(call))
+
+    remark = wrong.remark if wrong else ""
     return Event(call.operation.worker, action, "; ".join(parts), remark, is_fault=bool(faults))
 
 

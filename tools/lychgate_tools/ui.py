@@ -349,14 +349,17 @@ class Progress:
         """Erase the line before something is written to stdout. The next update shows it again."""
         with self._lock:
             if self._shown_length:
-                print("\r" + " " * self._shown_length, end="\r", file=self._out, flush=True)
+                blanks = " " * (self._shown_length + len("^C"))
+                print("\r" + blanks, end="\r", file=self._out, flush=True)
                 self._shown_length = 0
 
     def _show(self, text: str) -> None:
         if not self._tty:
             print(text, file=self._out, flush=True)
             return
-        text = text[: max(10, shutil.get_terminal_size().columns - 1)]
+        # If the echo of Ctrl-C wrapped the line, `clear` could no longer erase it.
+        room = shutil.get_terminal_size().columns - len("^C") - 1
+        text = text[: max(10, room)]
         self._out.write("\r" + text.ljust(self._shown_length))
         self._out.flush()
         self._shown_length = len(text)

@@ -413,7 +413,7 @@ class Delivery:
                 f"{item.stage.name.lower()} with attempts {item.attempts}, until_ms "
                 f"{item.until_ms} and reason {short(item.reason, 40)}"
             )
-            remark = f"expected item {item.seq} {item.stage.name.lower()}, attempts={item.attempts}"
+            remark = f"item {item.seq} has a wrong field (see above)"
             return Violation(Effect.CHANGED, item.stage.value, text, remark=remark)
         return None
 
