@@ -12,7 +12,8 @@ from typing import Any, ClassVar
 import pytest
 
 from harness.needs import needs_strace
-from lychgate_conformance import Effect, Options, Report, Target, run
+from lychgate_conformance import Options, Report, Target, run
+from lychgate_conformance.linearizability import Effect
 from lychgate_conformance.mutants import Mutant
 from mutants.stores.log_queue import LogQueue
 

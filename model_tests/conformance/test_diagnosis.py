@@ -11,8 +11,9 @@ import pytest
 from conformance import journals
 from conformance.small_stores import Folder, fsync
 from harness.needs import needs_strace
-from lychgate_conformance import Effect, Options, Target, run
+from lychgate_conformance import Options, Target, run
 from lychgate_conformance.finding import Trigger
+from lychgate_conformance.linearizability import Effect
 from lychgate_conformance.report.finding_text import finding_text
 from lychgate_conformance.report.known import read_known
 

@@ -10,8 +10,9 @@ import pytest
 
 from conformance import small_stores as stores
 from harness.needs import needs_injector, needs_strace
-from lychgate_conformance import Effect, Kind, Options, Report, Target, UsageError, Verdict, run
+from lychgate_conformance import Kind, Options, Report, Target, UsageError, Verdict, run
 from lychgate_conformance.finding import Signature
+from lychgate_conformance.linearizability import Effect
 from lychgate_conformance.report.text import as_text
 from lychgate_conformance.suite import Interrupted
 from lychgate_tools.cli import main

@@ -8,7 +8,8 @@ import pytest
 
 from conformance import job_table
 from conformance.small_stores import Folder
-from lychgate_conformance import Effect, Options, Report, Target, run
+from lychgate_conformance import Options, Report, Target, run
+from lychgate_conformance.linearizability import Effect
 from lychgate_conformance.report.finding_text import finding_text
 from mutants.stores.unusual import OwnIds
 

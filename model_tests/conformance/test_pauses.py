@@ -13,7 +13,8 @@ from typing import Any
 import pytest
 
 from harness.needs import needs_injector
-from lychgate_conformance import Effect, Options, Target, run
+from lychgate_conformance import Options, Target, run
+from lychgate_conformance.linearizability import Effect
 
 pytestmark = needs_injector
 

@@ -5,6 +5,7 @@ One test looks at everything, because each process of pytest would otherwise bui
 
 from __future__ import annotations
 
+import pkgutil
 import re
 from collections.abc import Iterator
 from importlib import import_module
@@ -31,13 +32,24 @@ def test_the_pages_say_nothing_that_html_takes_for_a_tag() -> None:
         assert not set(re.findall(r"</?[a-zA-Z][^>\n]*>", text)) - {"<br>"}, page.name
 
 
-def test_the_reference_lists_exactly_the_public_names() -> None:
-    packages = ("lychgate", "lychgate.aio", "lychgate.delivery", "lychgate_conformance")
-    public = [
-        f"{package}.{name}" for package in packages for name in import_module(package).__all__
-    ]
-    listed = API_ENTRY.findall((ROOT / "docs/reference/api.md").read_text(encoding="utf-8"))
-    assert sorted(name for name, _ in listed) == sorted(public)
+@pytest.mark.parametrize(
+    ("package", "page"),
+    [
+        ("lychgate", "api.md"),
+        ("lychgate.aio", "api-aio.md"),
+        ("lychgate.delivery", "api-delivery.md"),
+        ("lychgate_conformance", "api-conformance.md"),
+    ],
+)
+def test_the_page_of_a_package_lists_exactly_its_exports(package: str, page: str) -> None:
+    text = (ROOT / "docs/reference" / page).read_text(encoding="utf-8")
+    listed = []
+    for full_name, _source in API_ENTRY.findall(text):
+        assert pkgutil.resolve_name(full_name)
+        module, _, name = full_name.rpartition(".")
+        if module == package:
+            listed.append(name)
+    assert sorted(listed) == sorted(import_module(package).__all__)
 
 
 def test_the_site_is_not_written_among_other_files(tmp_path: Path) -> None:

@@ -10,9 +10,10 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-from lychgate import Disk, Limits, ManualClock, Memory, Queue, Registry, Sql, aio
+from lychgate import Disk, Limits, Queue, Registry, Sql, aio
 from lychgate.sql.options import driver_of
 from lychgate.sql.schema import apply
+from lychgate.testing import ManualClock, Memory
 
 KINDS = ("memory", "disk", "sqlite", "seven", "aio-disk")
 """`seven` is a backend with only the seven required methods. `aio-disk` uses `aio.Queue`."""

@@ -17,7 +17,8 @@ from unittest.mock import patch
 import pytest
 
 from engine.queue_apps import PATIENCE_S
-from lychgate import Disk, Limits, Memory, Nil, Queue, Registry, TaskCall, aio
+from lychgate import Disk, Limits, Nil, Queue, Registry, TaskCall, aio
+from lychgate.testing import Memory
 
 
 @pytest.mark.parametrize("is_cancelled", [True, False], ids=["run is cancelled", "the loop ends"])

@@ -14,9 +14,10 @@ from typing import Any
 import pytest
 
 from engine.queue_apps import PATIENCE_S, App
-from lychgate import ConfigError, Limits, Memory, Queue, QueueClosed, QueueFull, Registry, aio
+from lychgate import ConfigError, Limits, Queue, QueueClosed, QueueFull, Registry, aio
 from lychgate.aio.queue import KEYED_CALLS_MAX
 from lychgate.backend import REQUIRED
+from lychgate.testing import Memory
 
 _PRELUDE = """
 import os, signal, sys

@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from lychgate import Disk, ManualClock, Memory, Queue, Refused, Registry
+from lychgate import Disk, Queue, Refused, Registry
+from lychgate.testing import ManualClock, Memory
 
 
 @pytest.mark.parametrize("on_disk", [False, True])

@@ -5,8 +5,8 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from lychgate import ManualClock
 from lychgate.queue.timetable import Timetable
+from lychgate.testing import ManualClock
 
 MINUTES, ERRORS = st.integers(1, 60), st.integers(-60, 60)
 

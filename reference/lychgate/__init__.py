@@ -11,7 +11,9 @@
 
 `Disk` and `Sql` also work without a queue, and `lychgate.aio` has the queue for asyncio.
 Import only from `lychgate`, `lychgate.aio` and `lychgate.delivery`, because the modules inside may
-change. To read the code, follow a task from the top down:
+change. `lychgate.testing` has a backend and a clock for an application's own tests.
+
+To read the code, follow a task from the top down:
 
     queue/       runs tasks when they are due, retries failures, dead-letters what keeps failing
     store.py     is the queue's internal interface, which adds claims to that of a backend
@@ -22,12 +24,9 @@ change. To read the code, follow a task from the top down:
     delivery/    is a queue of its own, which leases items to consumers
 """
 
-from lychgate.backend import Backend, ClaimLost, DeadRecord, Depth, PendingTask
-from lychgate.clock import Clock
+from lychgate.backend import Backend, ClaimLost, Depth, PendingTask
 from lychgate.config import configure
-from lychgate.core.fs import OpenMode, Status
 from lychgate.disk.backend import Disk
-from lychgate.disk.os_fs import ResolvingFs
 from lychgate.errors import (
     ClosedError,
     ConfigError,
@@ -49,67 +48,45 @@ from lychgate.queue.errors import (
     Unloadable,
     WorkerDied,
 )
-from lychgate.queue.options import Enqueuer, TaskCall
-from lychgate.queue.policy import Interval, Limits, RetryPolicy
+from lychgate.queue.options import TaskCall
+from lychgate.queue.policy import Limits
 from lychgate.queue.queue import Queue
-from lychgate.queue.runner import Hook
 from lychgate.queue.task import Current, Registry, Task, current, task
 from lychgate.records import Codec, DeadTask, JsonCodec, Undecodable
 from lychgate.sql.backend import Sql
 from lychgate.sql.errors import SchemaError, SqlError
-from lychgate.sql.pool import Intercept
-from lychgate.store import Receipt
-from lychgate.testing import ManualClock, Memory
-from lychgate.threads import Condition, Lock, Locks, Threads
 
 __all__ = [
     "Backend",
     "ClaimLost",
-    "Clock",
     "ClosedError",
     "Codec",
-    "Condition",
     "ConfigError",
     "Current",
-    "DeadRecord",
     "DeadTask",
     "DeadTasksLockTimeout",
     "Depth",
     "Disk",
-    "Enqueuer",
-    "Hook",
-    "Intercept",
-    "Interval",
     "JsonCodec",
     "Limits",
-    "Lock",
-    "Locks",
     "LychgateError",
-    "ManualClock",
-    "Memory",
     "Nil",
     "NotRetriable",
-    "OpenMode",
     "PendingTask",
     "Queue",
     "QueueBusy",
     "QueueClosed",
     "QueueError",
     "QueueFull",
-    "Receipt",
     "Refused",
     "Registry",
-    "ResolvingFs",
-    "RetryPolicy",
     "SchemaError",
     "Sql",
     "SqlError",
-    "Status",
     "StorageError",
     "StoreUnavailable",
     "Task",
     "TaskCall",
-    "Threads",
     "TimeLimitExceeded",
     "Undecodable",
     "Unloadable",

@@ -11,6 +11,5 @@ delivery queue yourself, use `asyncio.to_thread`.
 """
 
 from lychgate.aio.queue import Queue
-from lychgate.aio.threads import LoopThreads
 
-__all__ = ["LoopThreads", "Queue"]
+__all__ = ["Queue"]

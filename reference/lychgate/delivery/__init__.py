@@ -19,14 +19,11 @@ from lychgate.delivery.errors import (
     DeliveryPoisoned,
     Result,
 )
-from lychgate.delivery.queue import Delivery, DeliveryQueue
-from lychgate.delivery.recovery import Truncation
-from lychgate.delivery.results import Claim, Claimed, Enqueued, ItemView, Payload
+from lychgate.delivery.queue import DeliveryQueue
+from lychgate.delivery.results import Claim
 
 __all__ = [
     "Claim",
-    "Claimed",
-    "Delivery",
     "DeliveryBusy",
     "DeliveryCorrupt",
     "DeliveryError",
@@ -35,9 +32,5 @@ __all__ = [
     "DeliveryLocked",
     "DeliveryPoisoned",
     "DeliveryQueue",
-    "Enqueued",
-    "ItemView",
-    "Payload",
     "Result",
-    "Truncation",
 ]

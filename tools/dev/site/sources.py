@@ -22,7 +22,7 @@ from lychgate_tools.page.lessons import render
 from lychgate_tools.page.lessons.lesson import LESSONS
 
 API_ENTRY = re.compile(r"(?m)^- \[`([\w.]+)`\]\(\.\./\.\./(.*)\)$")
-"""A line of docs/reference/api.md that stands for the documentation of one public name."""
+"""A line of docs/reference/api*.md that stands for the documentation of one name."""
 
 _PAGES = ("*.md", "docs/**/*.md", "spec/README.md", "spec/*/README.md", "model_tests/README.md")
 _LINK = re.compile(r"\]\(([\w./-]+)(#[\w-]+)?\)")
@@ -39,9 +39,8 @@ def site_sources() -> dict[str, str]:
     """Return the text of every file that Sphinx reads, by its relative path."""
     pages = _read(_PAGES)
     pages |= {f"{markdown.FOLDER}/{chapter.name}.md": _chapter(chapter) for chapter in chapters()}
-    pages["docs/reference/api.md"] = API_ENTRY.sub(
-        lambda entry: _autodoc(*entry.groups()), pages["docs/reference/api.md"]
-    )
+    for name, text in _read(["docs/reference/api*.md"]).items():
+        pages[name] = API_ENTRY.sub(lambda entry: _autodoc(*entry.groups()), text)
     pages["README.md"] += _navigation(pages["docs/README.md"])
 
     files = _read(["docs/explanation/images/*"]) | _teaching_pages()
