@@ -1,9 +1,9 @@
 """Frees the variables of a task that has failed, so that its locks do not block the next task.
 
 Clearing the frames of the traceback frees most variables at once. Only the garbage collector frees
-a reference cycle, and each connection of sqlite3 is one. But the collector belongs to the whole
-process: a full collection is slow, and a partial one postpones those that Python makes by itself.
-So we collect only if we have seen that the task has left a transaction or a file open.
+a reference cycle, and each connection of sqlite3 is one. A partial collection is quick, and frees
+whatever a short task has left. A full one is slow, but a long task needs it, so we first look
+whether the task's variables lead to an open transaction or file.
 """
 
 from __future__ import annotations
@@ -29,6 +29,9 @@ _RESUMABLE = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENE
 _OBJECTS_MAX = 2000
 _MEMBERS_MAX = 100
 
+# Partial collections keep Python from making full ones, without which memory would grow for ever.
+_PARTIAL_COLLECTIONS_MAX = 100
+
 
 class Cleanup:
     """Frees what the failed runs of one worker have left behind."""
@@ -42,9 +45,13 @@ class Cleanup:
         _drop_frames(error)  # A file that this frees disappears from the weak set.
 
         with self._collecting:
-            if has_transaction or files - self._shared_files:
+            _, _, partial_collections = gc.get_count()  # They count from the last full one.
+            is_overdue = partial_collections >= _PARTIAL_COLLECTIONS_MAX
+            if is_overdue or has_transaction or files - self._shared_files:
                 gc.collect()
                 self._shared_files |= files
+            else:
+                gc.collect(generation=1)  # No search finds a lock that has lost its variable.
 
 
 def _left_open(error: BaseException) -> tuple[bool, WeakSet[FileIO]]:
@@ -56,7 +63,7 @@ def _left_open(error: BaseException) -> tuple[bool, WeakSet[FileIO]]:
         if kind is FileIO and not value.closed:
             files.add(value)
         elif issubclass(kind, sqlite3.Connection):
-            with suppress(sqlite3.ProgrammingError):  # The connection is closed.
+            with suppress(Exception):  # It is closed, or a subclass has redefined the attribute.
                 has_transaction |= value.in_transaction
     return has_transaction, files
 
