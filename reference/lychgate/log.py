@@ -43,7 +43,13 @@ class Escaping(logging.Filter):
 
 def _traceback(error: BaseException) -> str:
     """Format a traceback with its messages escaped, so that none can forge a line of the log."""
-    text = "".join(traceback.format_exception(error)).rstrip("\n")
+    try:
+        lines = traceback.format_exception(error)
+    except Exception:  # The error's own code has failed, such as a `__getattr__` for `__notes__`.
+        lines = traceback.format_tb(error.__traceback__)
+        lines.append(f"{type(error).__qualname__} (Python cannot format this error)")
+
+    text = "".join(lines).rstrip("\n")
     for said in sorted(_messages(error), key=len, reverse=True):
         text = text.replace(said, escaped(said))
     return "\n".join(escaped(line) for line in text.split("\n"))
