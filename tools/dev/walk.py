@@ -78,6 +78,8 @@ def _print(report: Mapping[str, Any], is_whole: bool) -> None:
     failed = [row for row in rows if row["failure"]]
     for row in failed:
         print(f"\n{row['model']}: {row['failure'].rstrip()}")
+        # The steps often fill a screen, and push the error above them out of sight.
+        print("", *labelled([("error", row["error"])]), sep="\n")
         print(f"repeat: {command_of(row)}")
 
     print()

@@ -77,8 +77,7 @@ def run(args: argparse.Namespace) -> int:
             status, seen = _repeat(row, Path(scratch, str(number)), packages)
             results.append({"program": row.program, "status": status, "seen": seen})
             out = sys.stderr if args.json else sys.stdout
-            lines = wrapped(f"{row.program}: {seen}", f"{status:14}", " " * 14, stream=out)
-            print(*lines, sep="\n", file=out, flush=True)
+            print(*_lines(row, status, seen), sep="\n", file=out, flush=True)
 
     code, scope = _conclusion(Counter(result["status"] for result in results))
     if args.json:
@@ -86,6 +85,19 @@ def run(args: argparse.Namespace) -> int:
     else:
         print(f"\n{verdict(Status.of(code), scope)}")
     return code
+
+
+def _lines(row: ProgramRow, status: str, seen: str) -> list[str]:
+    """Return the output for one row. The details are left out if the page has them already."""
+    headline, _, details = seen.partition("\n")
+    label = f"{status:14}"
+    margin = " " * len(label)
+
+    lines = wrapped(f"{row.program}: {headline}", label, margin)
+    if status != "as the page":
+        for detail in details.splitlines():
+            lines += wrapped(detail, margin, margin)
+    return lines
 
 
 def _conclusion(statuses: Counter[str]) -> tuple[ExitCode, str]:
@@ -150,11 +162,11 @@ def _environment(row: ProgramRow, place: Path, packages: Path) -> dict[str, str]
 
 def _summary(report: dict[str, Any]) -> str:
     """Return the verdict and the findings of a JSON report of `lychgate crash` as text."""
-    texts = [f"{report['verdict']} in {report['crash_states']:,} crash states."]
+    texts = [f"{report['verdict']} ({report['crash_states']:,} crash states tried)"]
     for finding in report["findings"] + report["undecided"]:
         outcomes = [
             f"{outcome['text']} ({', '.join(outcome['file_systems']) or 'only POSIX'})."
             for outcome in finding["outcomes"]
         ]
         texts.append(" ".join([finding["problem"], *outcomes, finding["suggested_fix"]]))
-    return "\n              ".join(texts + report["not_judged"])
+    return "\n".join(texts + report["not_judged"])

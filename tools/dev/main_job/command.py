@@ -123,6 +123,8 @@ def _print_ending(result: Result, reports: Path) -> None:
         print(*_table_lines(result.rows), sep="\n", end="\n\n")
 
     notes = []
+    if result.rows and not result.is_plain:
+        notes.append(("table", "based only on the parts TLC, Hypothesis and disk"))
     if any(judge.MACHINE_FAILED in row.verdicts for row in result.rows):
         notes.append(("note", judge.WHY_ALL_FAIL))
     notes.append(("not run", "; ".join(result.not_run)))

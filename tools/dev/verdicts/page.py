@@ -22,7 +22,7 @@ _TONES = {Status.OK: "good", Status.NOT_TESTED: "note", Status.FAILED: "bad"}
 _SIGNS = {"good": "✓", "note": "?", "bad": "✗"}
 _METHODS = {
     "TLC": "every state of a small model of the design",
-    "Hypothesis": "the real engine, along the transitions of that model",
+    "Hypothesis": "the real engine, along the transitions that TLC has found",
     "conformance": "the disk backend on real files, with kills, races and simulated power cuts",
 }
 
