@@ -17,10 +17,11 @@ from http.client import HTTPException
 from pathlib import Path
 
 PAGE = (Path(__file__).parents[2] / "docs/how-to/operator.md").read_text(encoding="utf-8")
+RECIPES = PAGE.partition("## Web servers and workers")[2]
 FILES = {
-    name: text for text, name in re.findall(r"(?s)```(?:python|ini)\n(# ([\w./-]+).*?)```", PAGE)
+    name: text for text, name in re.findall(r"(?s)```(?:python|ini)\n(# ([\w./-]+).*?)```", RECIPES)
 }
-COMMANDS = re.findall(r"(?m)^\$ ((?:gunicorn|uvicorn|python) .*)$", PAGE)
+COMMANDS = re.findall(r"(?m)^\$ ((?:gunicorn|uvicorn|python) .*)$", RECIPES)
 STORE = '"sql", url="sqlite:///shop.db"'
 PATIENCE_S = 60.0
 

@@ -50,6 +50,11 @@ def test_by_keyboard_and_by_address(browser: Browser, tmp_path: Path) -> None:
     browser.js("document.querySelector('[data-call=s] .call').click()")
     assert browser.js(tile) == 4
 
+    # Fsyncs that come too late are not a solution, even if this one power cut is harmless.
+    browser.js("document.querySelector('[data-call=f] .call').click()")
+    browser.js("document.querySelector('[data-call=d] .call').click()")
+    assert "Can you find it?" in browser.js("document.getElementById('say').textContent")
+
     # Without the directory fsync, the file may be new or old.
     browser.open(tmp_path / "page.html", "?again#owfrds.d.s.0")
     assert browser.js(tile) == 2
