@@ -125,8 +125,8 @@ def _print_ending(result: Result, reports: Path) -> None:
     notes = []
     if result.rows and not result.is_plain:
         notes.append(("table", "based only on the parts TLC, Hypothesis and disk"))
-    if any(judge.MACHINE_FAILED in row.verdicts for row in result.rows):
-        notes.append(("note", judge.WHY_ALL_FAIL))
+    if sum(row.has_failed for row in result.rows) > 1:
+        notes.append(("note", "the protocols work together, so one bug can fail several rows"))
     notes.append(("not run", "; ".join(result.not_run)))
     notes.append(("report", short_path(reports / _PAGE)))
     print(*ui.labelled(notes), sep="\n")

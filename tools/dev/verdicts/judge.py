@@ -86,6 +86,10 @@ class Row(NamedTuple):
     def has_passed(self) -> bool:
         return all(verdict.status is Status.PASSED for verdict in self.verdicts)
 
+    @property
+    def has_failed(self) -> bool:
+        return any(verdict.status is Status.FAILED for verdict in self.verdicts)
+
 
 class Reports(NamedTuple):
     """The reports of the three checks. A check that has crashed or did not run has None."""
@@ -96,9 +100,7 @@ class Reports(NamedTuple):
 
 
 _NO_REPORT = Verdict([Evidence(Status.NOT_CHECKED, "no report")])
-
-WHY_ALL_FAIL = "Hypothesis runs all five protocols, and cannot tell which has the bug"
-MACHINE_FAILED = Verdict([Evidence(Status.FAILED, "mismatch in this or another protocol")])
+_MACHINE_FAILED = Verdict([Evidence(Status.FAILED, "mismatch in this or another protocol")])
 
 
 def rows(reports: Reports) -> list[Row]:
@@ -188,7 +190,7 @@ def _machine(protocol: Protocol, report: Report | None) -> Verdict:
         return _NO_REPORT
     # The step at which the machine notices a bug may belong to another protocol than the bug.
     if any(row["failure"] for row in report["models"]):
-        return MACHINE_FAILED
+        return _MACHINE_FAILED
 
     evidence = []
     for row in report["models"]:
