@@ -113,3 +113,7 @@ def _random_operations(rng: Random) -> Iterator[Operation]:
             pick(["recover", "close", "exit", "kill", "2/open 2/close"]),
         ]
         yield from parse_operations(pick(choices))
+
+    # By chance alone, a late consumer hardly ever calls while the next one holds its item.
+    takeover = f"wait*{10 * _HOUR_MS} claim " * 2
+    yield from parse_operations(f"items {takeover} retry:2 quarantine:2 ack:2 items claim")
