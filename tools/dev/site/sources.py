@@ -43,7 +43,7 @@ def site_sources() -> dict[str, str]:
         pages[name] = API_ENTRY.sub(lambda entry: _autodoc(*entry.groups()), text)
     pages["README.md"] += _navigation(pages["docs/README.md"])
 
-    files = _read(["docs/explanation/images/*"]) | _teaching_pages()
+    files = _read(["docs/**/*.svg"]) | _teaching_pages()
     for name, text in pages.items():
         files |= _with_linked_files(name, text)
     own_style = Path(__file__).with_name("widgets.css").read_text(encoding="utf-8")
