@@ -138,6 +138,16 @@ class Hangs(Folder):
         time.sleep(600)
 
 
+class Waits(Folder):
+    """A correct store that sleeps as a client does while its server works."""
+
+    capabilities = {**Folder.capabilities, "uses_path": False, "survives_host_crash": False}
+
+    def remove_task(self, task_id: str) -> None:
+        time.sleep(2)
+        super().remove_task(task_id)
+
+
 class Dies(Folder):
     def remove_task(self, task_id: str) -> None:
         os.write(2, b"out of luck\n")

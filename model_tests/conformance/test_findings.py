@@ -207,6 +207,13 @@ def test_a_call_that_sleeps_for_ever_hangs() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.timed
+def test_a_client_that_waits_for_a_busy_server_does_not_hang() -> None:
+    report = run(Target(stores.Waits, call_limit_s=1.0), Options(["calls"], "done:a"))
+    assert report.exit_code == 0, as_text(report)
+
+
+@pytest.mark.slow
 @needs_strace
 def test_the_rare_call_of_a_long_history_is_interrupted() -> None:
     report = run(
