@@ -44,11 +44,19 @@ def server_url(postgres: SqlServer, monkeypatch: pytest.MonkeyPatch) -> None:
         ("calls", "random-1,random-claims-1,random-claims-2,retry,handoff,release,sweep"),
         ("kill", "task:a pending | dead:a |"),
         ("error", "task:a pending | later:a |"),
-        ("pause", "task:a task:b | pending @1:go(2/pending) |"),
     ],
 )
 def test_a_real_queue_passes(queue: str, kind: str, scenario: str) -> None:
     report = run(Target(ADAPTERS[queue], preload=True), Options([kind], scenario))
+    assert report.exit_code == 0, as_text(report)
+
+
+@needs_injector
+@pytest.mark.parametrize(
+    "adapter", [ADAPTERS["pgqueuer"], "examples.third_party.procrastinate_store:Autocommit"]
+)
+def test_a_real_queue_passes_each_pause_within_a_claim(adapter: str) -> None:
+    report = run(Target(adapter, preload=True), Options(["pause"], "task:a | pending |"))
     assert report.exit_code == 0, as_text(report)
 
 
