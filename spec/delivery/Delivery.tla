@@ -1,9 +1,9 @@
 ------------------------------- MODULE Delivery -------------------------------
 (***************************************************************************)
-(* This module specifies the files of the delivery queue (L2, L4, L6, L7,  *)
-(* L10-L12).  Each step of the engine is one action of the same name.      *)
-(* DeliverySpec.tla specifies leases, receipts and order, and              *)
-(* DeliverySpace.tla shows that an accepted item always has room.          *)
+(* This module specifies the files of the delivery queue.  Each step of    *)
+(* the engine is one action of the same name.  DeliverySpec.tla specifies  *)
+(* leases, receipts and order, and DeliverySpace.tla shows that an         *)
+(* accepted item always has room.                                          *)
 (*                                                                         *)
 (* The log is a sequence of segment files, which together form a           *)
 (* generation.  A compaction writes a snapshot of the items to a new       *)
@@ -12,19 +12,19 @@
 (* file that shows that the queue was created completely.  A record is a   *)
 (* Line of Lines.tla, whose back stands for the commit footer.             *)
 (*                                                                         *)
-(* The manifest also tells a missing log from an empty one (L16), because  *)
-(* it says how many cells the log has at least.  It counts all of a        *)
-(* snapshot, the front of the first record in the last segment, and after  *)
-(* a clean close the front of the last record.  That record may then be    *)
-(* torn (L4), but it cannot be missing.  The first record of a segment is  *)
-(* acknowledged only after the manifest counts it, because a process that  *)
-(* is killed cannot update the manifest any more.                          *)
+(* The manifest also tells a missing log from an empty one, because it     *)
+(* says how many cells the log has at least.  It counts all of a snapshot, *)
+(* the front of the first record in the last segment, and after a clean    *)
+(* close the front of the last record.  That record may then be torn, but  *)
+(* it cannot be missing.  The first record of a segment is acknowledged    *)
+(* only after the manifest counts it, because a process that is killed     *)
+(* cannot update the manifest any more.                                    *)
 (*                                                                         *)
 (* TLC found three bugs in the original design:                            *)
 (*                                                                         *)
-(* 1.  An fsync of the directory after the rename is not enough (L10).  A  *)
-(* crash can keep the rename and lose the names of the new segments, so    *)
-(* the directory is also fsynced before the rename.                        *)
+(* 1.  An fsync of the directory after the rename is not enough.  A crash  *)
+(* can keep the rename and lose the names of the new segments, so the      *)
+(* directory is also fsynced before the rename.                            *)
 (*                                                                         *)
 (* 2.  The manifest that a recovery reads may be only in the cache, if its *)
 (* writer died before the fsync of the directory.  Recovery must therefore *)
@@ -33,17 +33,17 @@
 (* writes the manifest again.                                              *)
 (*                                                                         *)
 (* 3.  It is not enough to cut off a torn tail.  After a failed fsync, the *)
-(* cache shows records that the disk will never get (W9).  After a crash,  *)
-(* old bytes may lie after the end of a file (D29).  A process that finds  *)
-(* the flag dirty therefore copies all items to new files, as the          *)
-(* dead-letter store does (D32).  That also drops a torn record.           *)
+(* cache shows records that the disk will never get.  After a crash, old   *)
+(* bytes may lie after the end of a file.  A process that finds the flag   *)
+(* dirty therefore copies all items to new files, as the dead-letter store *)
+(* does.  That also drops a torn record.                                   *)
 (*                                                                         *)
 (* The module leaves out the lock, which is held from open to close and    *)
-(* admits only one process (L3).  Opening and closing a file are parts of  *)
-(* other steps.  A file is read in one step, because nobody else writes to *)
-(* it, and a short write is one step together with its repetition.  A      *)
-(* failed read ends an open just as a kill does.  A kill inside CopyItems  *)
-(* or WriteMeta needs no action, because it leaves a file that no manifest *)
+(* admits only one process.  Opening and closing a file are parts of other *)
+(* steps.  A file is read in one step, because nobody else writes to it,   *)
+(* and a short write is one step together with its repetition.  A failed   *)
+(* read ends an open just as a kill does.  A kill inside CopyItems or      *)
+(* WriteMeta needs no action, because it leaves a file that no manifest    *)
 (* selects.                                                                *)
 (***************************************************************************)
 EXTENDS Lines
@@ -51,7 +51,7 @@ EXTENDS Lines
 CONSTANTS
   SeqMax,    \* sequence numbers are 1..SeqMax
   Room,      \* the number of records in a segment
-  SegMax,    \* the number of segments in a generation (L6)
+  SegMax,    \* the number of segments in a generation
   AfterClaim,  \* the states to which a caller may change a claimed item
   \* These say how often an open, a compaction, a close or each kind of fault may happen.
   OpenMax, CompactMax, CloseMax, KillMax, CrashMax, FailMax, HurtMax,
@@ -126,7 +126,7 @@ Good(c) == GoodFrom(c, 0)
 Recs(c) == [j \in 1..Good(c) |-> RecordOf[c[2 * j]]]
 EndsTorn(c) == Len(c) > 2 * Good(c)
 
-\* No crash leaves a valid record after an invalid one, so that is corruption (L4).
+\* No crash leaves a valid record after an invalid one, so that is corruption.
 ValidBehind(c) == \E j \in (2 * Good(c) + 2)..Len(c) : IsRec(c, j)
 
 RECURSIVE Joined(_, _)
@@ -259,7 +259,7 @@ Ends(how) == From(pc, how)
 Spend(what) == left[what] > 0 /\ left' = [left EXCEPT ![what] = @ - 1]
 Outcome(out) == IF out = "ok" THEN UNCHANGED left ELSE Spend("fails")
 
-\* After a failure, the queue rejects all calls until it has recovered (L11).  A close that fails
+\* After a failure, the queue rejects all calls until it has recovered.  A close that fails
 \* leaves the same state as a kill.
 GivesUp == Goto("down") /\ me' = NoMemory
 Inactive(f, g) == {p \in Present(f) : p[1] # g}
@@ -343,7 +343,7 @@ SetFlag ==
   /\ flag' = "unfinished" /\ Ends("ok") /\ UNCHANGED <<fs, me, left, History>>
 
 \* The names show whether the directory has a queue, no queue yet, or the remains of one.  A clean
-\* flag proves that there was a queue, so its files must not be missing (L16).
+\* flag proves that there was a queue, so its files must not be missing.
 ListQueue ==
   /\ \/ pc = "ListQueue" /\ UNCHANGED <<me, left>>
      \/ /\ pc = "poisoned" /\ Spend("opens")
@@ -354,7 +354,7 @@ ListQueue ==
                        ELSE "corrupt")
   /\ UNCHANGED <<flag, History>>
 
-\* If the marker is there, then the manifest must be there too (L10).
+\* If the marker is there, then the manifest must be there too.
 ReadMeta ==
   /\ pc = "ReadMeta"
   /\ Ends(IF Content(fs, FormatFile) # Line(Marker) \/ ManifestOf(fs) = {} THEN "corrupt" ELSE "ok")
@@ -382,7 +382,7 @@ ReadSegment ==
 (***************************************************************************)
 (* PUBLISHING A GENERATION.  The process first deletes the leftovers of    *)
 (* earlier publications, and makes that durable before it writes anything. *)
-(* Otherwise, three generations could be on the disk at once (L12).        *)
+(* Otherwise, three generations could be on the disk at once.              *)
 (***************************************************************************)
 \* A change begins with a compaction if the log is full.  DeliverySpace.tla shows that the queue
 \* admits only as many items as leave room after their snapshot.
@@ -424,8 +424,7 @@ CopyItems(out) ==
      ELSE UNCHANGED fs /\ Poisons
   /\ Outcome(out) /\ UNCHANGED <<flag, History>>
 
-\* IsEndKnown holds if the manifest says where the log ends.  If not, a close first replaces it
-\* (L16).
+\* IsEndKnown holds if the manifest says where the log ends.  If not, a close first replaces it.
 LogLength == IF me.segs = 0 THEN 0 ELSE (me.segs - 1) * Room + me.last
 IsEndKnown == \E m \in ManifestOf(fs) : m.cells \in {2 * LogLength - 1, 2 * LogLength}
 
@@ -512,8 +511,8 @@ FsyncQueueDir(out) == SyncsDir(out) /\ UNCHANGED flag
 
 -----------------------------------------------------------------------------
 (***************************************************************************)
-(* CHANGES.  Each event is one record, which gets its own fsync (L2, L5).  *)
-(* The outcome "part" means that a write has stored some bytes and then    *)
+(* CHANGES.  Each event is one record, which gets its own fsync.  The      *)
+(* outcome "part" means that a write has stored some bytes and then        *)
 (* failed.                                                                 *)
 (***************************************************************************)
 RecordFor(s, t) == IF s > me.high THEN ItemRec(s, t) ELSE EventRec(s, t)
@@ -645,7 +644,7 @@ Promise ==
     LET v == Found(fs) IN v.kind # "corrupt" /\ \A s \in Seqs : v.st[s] \in may[s]
 
 \* An open reports all damage that no crash can cause, and does not mistake missing files for an
-\* empty queue (L4, L10, L16).  It may overlook a deleted segment only if no caller has seen its
+\* empty queue.  It may overlook a deleted segment only if no caller has seen its
 \* records.
 IsHarmless ==
   /\ hurt = "segment"
@@ -654,14 +653,14 @@ DamageIsTold ==
   hurt \notin {"no", "tail"} =>
     pc \in {"down", "SetFlag", "ListQueue", "ReadMeta", "ReadSegment", "corrupt"} \/ IsHarmless
 
-\* The next sequence number was never given before, even if the snapshot is empty (L7).
+\* The next sequence number was never given before, even if the snapshot is empty.
 FreshNumbers == pc = "idle" => \A s \in given : s <= me.high
 
 \* SELF-CHECK.  Between calls, the items in memory are those in the files.
 MemoryIsBacked == pc = "idle" /\ hurt \in {"no", "tail"} => me.st = Found(fs).st
 
 \* In the directory, and in each one that a crash may leave, the segments have at most twice as many
-\* cells as a full generation (L12).
+\* cells as a full generation.
 Longest(i) == Top({Len(fs.ino[i].mem)} \cup {Len(m[1]) : m \in fs.ino[i].disk})
 DiskBound ==
   \A d \in fs.dirs \cup {fs.dir} :
@@ -676,7 +675,7 @@ IsDurable(n) == FsDurable(fs, n) = {FsSeen(fs, n)}
 SegmentsOf(g) == {SegName(g, n) : n \in 1..SegMax}
 Spent(what) == left'[what] < left[what]
 
-\* Only a damaged queue is reported as corrupt.  Every other directory can be opened (L4).
+\* Only a damaged queue is reported as corrupt.  Every other directory can be opened.
 CorruptionHasCause == hurt \in {"no", "tail"} => pc # "corrupt"
 
 \* SELF-CHECK.  Between calls, memory and callers know exactly what the files say, and no file is
@@ -690,13 +689,13 @@ IdleIsExact ==
     /\ \A n \in Names : FsExists(fs, n) /\ left.fails = FailMax =>
          n \in {ManifestFile, FormatFile} \cup SegmentsOf(me.gen)
 
-\* A file is durable before a caller, a manifest or a clean-up relies on it (L2, L10).
+\* A file is durable before a caller, a manifest or a clean-up relies on it.
 DurableInTime ==
   /\ pc \in {"idle", "ClearFlag"} =>
        \A n \in {ManifestFile, FormatFile} \cup SegmentsOf(me.gen) : IsDurable(n)
   /\ pc = "man.RenameMeta" /\ me.why \in {"open", "compact"} =>
        \A n \in SegmentsOf(me.new) : IsDurable(n)
-  \* The manifest of a snapshot counts all its records, so a lost segment is noticed (L16).
+  \* The manifest of a snapshot counts all its records, so a lost segment is noticed.
   /\ pc = "man.FsyncQueueDir" /\ me.why \in {"open", "compact"} =>
        \E m \in ManifestOf(fs) : m.cells = 2 * Len(Snapshot(me.st))
   \* A snapshot has its items in the order in which they were accepted.
@@ -711,7 +710,7 @@ NothingStaysBehind ==
   /\ pc = "ReadMeta" => me = [NoMemory EXCEPT !.why = "open", !.trusted = me.trusted]
   /\ pc = "ReadMeta" \/ (pc = "down" /\ left.fails = FailMax) => \A d \in AllFds : fs.fd[d] = 0
 
-\* A queue that is down or poisoned can be opened (L11).  An open one takes a new item while it has
+\* A queue that is down or poisoned can be opened.  An open one takes a new item while it has
 \* room, compacts a full log, and can be closed.  A program that writes can take its next step.
 WritingStep ==
   \/ UnlinkSegment("ok") \/ CreateSegment("ok") \/ CopyItems("ok") \/ FsyncSegment("ok")
@@ -744,8 +743,7 @@ OpensAgain ==
   (pc = "poisoned" /\ left.opens > 0 /\ left.fails + left.kills + left.crashes = 0) ~> pc = "idle"
 
 \* A failed step poisons the queue, and nothing else does.  There are two exceptions: a close that
-\* fails still ends, and an old generation that cannot be deleted is left to the next publication
-\* (L11).
+\* fails still ends, and an old generation that cannot be deleted is left to the next publication.
 FailuresPoison ==
   [][IF Spent("fails")
      THEN /\ fs'.dir = fs.dir
@@ -764,8 +762,7 @@ FlagTellsTheEnd ==
           /\ IF pc = "idle" THEN Spent("closes") ELSE pc = "ClearFlag" /\ me.why = "end"
           /\ \E m \in ManifestOf(fs) : m.cells + 1 >= 2 * ((me.segs - 1) * Room + me.last)]_vars
 
-\* SELF-CHECK.  An open copies the items, unless the queue was closed cleanly and no record is torn
-\* (D32).
+\* SELF-CHECK.  An open copies the items, unless the queue was closed cleanly and no record is torn.
 CopiesIfInDoubt ==
   [][pc = "ReadSegment" /\ pc' \notin {"down", "corrupt"} =>
        (pc' \in {"idle", "retire.UnlinkSegment"} <=> me.trusted /\ ~Found(fs).cut)]_vars
@@ -784,7 +781,7 @@ PublishesInOrder ==
           me'.why = "confirm" /\ \E p \in Present(fs) : p[1] # me'.gen
      /\ me.why = "confirm" /\ UNCHANGED left => ManifestOf(fs') = ManifestOf(fs)]_vars
 
-\* SELF-CHECK.  A new item is pending, and only a claim can change a waiting item (L1).
+\* SELF-CHECK.  A new item is pending, and only a claim can change a waiting item.
 ClaimComesFirst ==
   pc = "FsyncSegment" =>
     <<me.st[me.ev[1]], me.ev[2]>> \in {<<"absent", "pending">>}

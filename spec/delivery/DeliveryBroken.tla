@@ -7,7 +7,7 @@
 (***************************************************************************)
 EXTENDS Delivery
 
-\* The directory is fsynced only after the rename, as in the original design (L10).
+\* The directory is fsynced only after the rename, as in the original design.
 SkipNames(next) == fs' = fs /\ Goto(next) /\ UNCHANGED <<me, flag, left, History>>
 FsyncQueueDirOnlyAfter(out) ==
   \/ pc = "names.FsyncQueueDir" /\ out = "ok" /\ SkipNames("man.CreateMeta")
@@ -22,7 +22,7 @@ FsyncQueueDirNotAfter(out) ==
      /\ SyncsDir(out) /\ UNCHANGED flag
 
 \* The directory is not fsynced before a new generation is written, so a power cut can bring back a
-\* deleted generation next to it (L12).
+\* deleted generation next to it.
 FsyncQueueDirNotCleaned(out) ==
   \/ pc \in {"clean", "idle"} /\ Inactive(fs, me.gen) = {} /\ out = "ok"
      /\ fs' = fs /\ From("clean", OkOrEmpty) /\ UNCHANGED <<flag, History>>
@@ -30,7 +30,7 @@ FsyncQueueDirNotCleaned(out) ==
      /\ IF pc = "idle" THEN CallerCompacts(out) ELSE UNCHANGED left
   \/ pc \notin {"clean", "idle"} /\ SyncsDir(out) /\ UNCHANGED flag
 
-\* An open ignores the marker, and treats a directory without a manifest as an empty queue (L10).
+\* An open ignores the marker, and treats a directory without a manifest as an empty queue.
 ReadMetaNoMarker ==
   /\ pc = "ReadMeta"
   /\ IF ManifestOf(fs) = {} THEN Goto("man.CreateMeta") /\ me' = [me EXCEPT !.new = 0]
@@ -83,10 +83,10 @@ ReadSegmentSynced ==
       /\ fs' = IF v.segs = 0 THEN f ELSE FsOpen(f, "seg", SegName(v.gen, v.segs))
       /\ Goto("clean") /\ UNCHANGED <<flag, left, History>>
 
-\* A clean close does not record where the log ends, so nobody notices that the log was cut (L16).
+\* A clean close does not record where the log ends, so nobody notices that the log was cut.
 IsEndKnownAlways == TRUE
 
 \* Only a clean close records new segments in the manifest.  After a kill, nobody notices that one
-\* of them is missing (L16).
+\* of them is missing.
 IsFirstOfSegmentNever == FALSE
 =============================================================================

@@ -1,11 +1,11 @@
 ---------------------------- MODULE DeliverySpace ----------------------------
 (***************************************************************************)
 (* This module shows that the delivery queue always has room to finish an  *)
-(* item that it has accepted (L6, L7, L9, L12).  It only counts bytes, and *)
-(* leaves the files to Delivery.tla.  A log is described by the number of  *)
-(* its segments and the bytes in the last one.  A record is never split    *)
-(* between segments.  The model DeliverySpace has the record sizes of the  *)
-(* engine, so that a test can compare the two step by step.                *)
+(* item that it has accepted.  It only counts bytes, and leaves the files  *)
+(* to Delivery.tla.  A log is described by the number of its segments and  *)
+(* the bytes in the last one.  A record is never split between segments.   *)
+(* The model DeliverySpace has the record sizes of the engine, so that a   *)
+(* test can compare the two step by step.                                  *)
 (*                                                                         *)
 (* A control record is a claim, a retry, an ack or a quarantine.  The      *)
 (* queue admits an item only if one more control record would fit after    *)
@@ -23,13 +23,13 @@
 EXTENDS Integers, Sequences
 
 CONSTANTS
-  SegBytes, SegMax,   \* the limits (L6)
+  SegBytes, SegMax,   \* the most bytes in a segment, and the most segments in a generation
   ItemsMax,
   ItemBytes,          \* the bytes of an item's record, without its payload and reason
   ClaimBytes, RetryBytes,
   AckBytes,           \* the bytes of an ack, and of a quarantine without its reason
   SpareBytes,         \* extra bytes that admission counts for an item, to make compactions rarer
-  ReasonMax,          \* the bytes of the longest reason (L8)
+  ReasonMax,          \* the bytes of the longest reason
   Payloads, Reasons   \* the sizes that callers try
 
 ASSUME /\ {SegBytes, SegMax, ItemsMax, ItemBytes, ClaimBytes, RetryBytes, AckBytes} \subseteq Nat
@@ -68,10 +68,10 @@ Worsts(is) == [k \in 1..Len(is) |-> Worst(is[k])]
 QuarantineMax == AckBytes + ReasonMax
 ControlMax == IF ClaimBytes > QuarantineMax THEN ClaimBytes ELSE QuarantineMax
 
-\* This is the rule of admission (L9).
+\* Items are admitted only if they fit in their largest form, with room for one control record.
 Admits(is) == InLimit(Pack(Empty, Append(Worsts(is), ControlMax)))
 
-\* A record is appended to the log.  If it does not fit, the log is first compacted (L7).
+\* A record is appended to the log.  If it does not fit, the log is first compacted.
 Direct(z) == InLimit(Place(log, z))
 Compacts(z) == /\ Total(Sizes(items)) < bytes
                /\ InLimit(Pack(Empty, Append(Sizes(items), z)))
@@ -127,14 +127,14 @@ NeverStuck ==
     /\ items[k].st # "quarantined" => HasRoom(ClaimBytes)
     /\ items[k].st = "claimed" => HasRoom(RetryBytes) /\ HasRoom(QuarantineMax)
 
-\* SELF-CHECK.  If the queue is opened again with the same limits, its items are admitted (L12).
+\* SELF-CHECK.  If the queue is opened again with the same limits, its items are admitted.
 StaysAdmitted == Admits(items)
 
-\* A payload is too large only if no segment holds it with the longest reason (L9).
+\* A payload is too large only if no segment holds it with the longest reason.
 TakesWhatFits ==
   \A p \in Payloads : SegMax > 1 => (Admits(<<Item(p)>>) <=> ItemBytes + p + ReasonMax <= SegBytes)
 
-\* Neither the current generation nor the one that a compaction writes exceeds the limit (L12).
+\* Neither the current generation nor the one that a compaction writes exceeds the limit.
 DiskBound == InLimit(log) /\ InLimit(Pack(Empty, Sizes(items)))
 
 -----------------------------------------------------------------------------
@@ -153,7 +153,7 @@ Progress ==
             /\ \A n \in Reasons : ENABLED (Quarantine(k, n) /\ items'[k].st = "quarantined"
                                                              /\ items'[k].reason = n)
 
-\* A quarantined item stays, with its reason (L8).
+\* A quarantined item stays, with its reason.
 QuarantineStays ==
   [][\A k \in 1..Len(items) : items[k].st = "quarantined" =>
        \E l \in 1..Len(items') : items'[l] = items[k]]_vars

@@ -1,8 +1,7 @@
 ----------------------------- MODULE DeliverySpec -----------------------------
 (***************************************************************************)
-(* This module says what a caller can rely on in the delivery queue (L1,   *)
-(* L5, L7, L8).  It has no files, because every change is durable when it  *)
-(* is acknowledged.                                                        *)
+(* This module says what a caller can rely on in the delivery queue.  It   *)
+(* has no files, because every change is durable when it is acknowledged.  *)
 (*                                                                         *)
 (* An item is absent, pending, claimed, acked or quarantined.  The last    *)
 (* two states are final.  Each claim increases the item's number of        *)
@@ -20,8 +19,8 @@
 (* given twice.                                                            *)
 (*                                                                         *)
 (* A failure poisons the queue, which then rejects every call until        *)
-(* somebody opens it again (L11).  A change that fails may still have      *)
-(* happened.  The model shows that as the change, followed by Fail.        *)
+(* somebody opens it again.  A change that fails may still have happened.  *)
+(* The model shows that as the change, followed by Fail.                   *)
 (***************************************************************************)
 EXTENDS Integers, FiniteSets
 
@@ -119,7 +118,7 @@ NotStarved == \A s \in Items : item[s].st \in {"pending", "claimed"} /\ ~Availab
 \* Numbers are given in order and once.
 Numbered == \A s \in Items : item[s].st = "absent" <=> s >= next
 
-\* An acknowledgement or a quarantine is final, and a quarantine keeps its first reason (L8).
+\* An acknowledgement or a quarantine is final, and a quarantine keeps its first reason.
 EndsStay ==
   [][\A s \in Items : item[s].st \in {"acked", "quarantined"} => item'[s] = item[s]]_vars
 

@@ -1,7 +1,7 @@
 ----------------------------- MODULE GroupCommit -----------------------------
 (***************************************************************************)
 (* Threads of one process that wait at the same time share one write and   *)
-(* one fsync (D41).  The code is lychgate/disk/group_commit.py.            *)
+(* one fsync.  The code is lychgate/disk/group_commit.py.                  *)
 (*                                                                         *)
 (* Each caller has one item.  While one batch is being written, the next   *)
 (* one collects the items of all callers that arrive.  The first of them   *)
@@ -118,12 +118,12 @@ TypeOK ==
   /\ \A c \in Callers : pc[c] = "done" <=> told[c] \in {"durable", "absent", "unknown"}
   /\ \A c \in durable : copies[c] > 0
 
-\* A caller can rely on its result, and no item is stored twice (D17, D41).
+\* A caller can rely on its result, and no item is stored twice.
 AcknowledgedIsDurable == \A c \in Callers : told[c] = "durable" => c \in durable
 FailedIsAbsent == \A c \in Callers : told[c] = "absent" => copies[c] = 0
 WrittenOnce == \A c \in Callers : copies[c] <= 1
 
-\* One leader writes and one waits, so nobody waits for more than one other write (D14, D15).
+\* One leader writes and one waits, so nobody waits for more than one other write.
 TwoBatchesAtMost ==
   \A steps \in {{"begin"}, {"write", "fsync"}} :
     \A c, d \in Callers : pc[c] \in steps /\ pc[d] \in steps => c = d
