@@ -2,8 +2,9 @@
 
     lychgate conform examples.postgres_claims:PostgresClaims
 
-That command starts a server, unless LYCHGATE_SQL_URL names one. `conformance/mutants/claims.txt`
-has the classic bugs of such a backend, as edits of this file.
+That command starts a server, unless LYCHGATE_SQL_URL names one.
+`conformance/lychgate_selftest/claims.txt` has the classic bugs of such a backend, as edits of this
+file.
 
 The example has no fencing, so a worker that was swept can still remove a task that another one now
 runs. `lychgate.Sql` prevents that.

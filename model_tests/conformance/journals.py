@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from conformance.small_stores import Folder, fsync
+from model_tests.conformance.small_stores import Folder, fsync
 
 
 class Journal:

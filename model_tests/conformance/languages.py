@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from examples import EXAMPLES
 from lychgate_conformance.adapter import python_adapter as python_source
 from lychgate_conformance.linux import procfs
+from model_tests.harness.paths import EXAMPLES
 
 STORE = "lychgate_conformance.backends.sqlite_store:Wal"
 LANGUAGES = ("python", "node", "ruby", "c")

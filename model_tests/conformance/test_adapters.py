@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from conformance.languages import LANGUAGES, adapter
-from examples import EXAMPLES
-from harness.needs import needs_strace
 from lychgate_conformance import Options, Target, run
 from lychgate_conformance.report.text import as_text
+from model_tests.conformance.languages import LANGUAGES, adapter
+from model_tests.harness.needs import needs_strace
+from model_tests.harness.paths import EXAMPLES
 
 
 @pytest.mark.parametrize("language", LANGUAGES)

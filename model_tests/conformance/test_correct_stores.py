@@ -1,7 +1,8 @@
 """The suite finds nothing in stores that are correct, however unusual their habits are.
 
 Each store gets every kind of interruption, on the scenarios in which its habit matters.
-`lychgate conform mutants.stores.unusual:Header` runs all scenarios, which takes a minute or two.
+`lychgate conform lychgate_selftest.stores.unusual:Header` runs all scenarios, which takes a minute
+or two.
 """
 
 from __future__ import annotations
@@ -11,11 +12,11 @@ from typing import Any, ClassVar
 
 import pytest
 
-from harness.needs import needs_strace
 from lychgate_conformance import Options, Report, Target, run
-from lychgate_conformance.linearizability import Effect
+from lychgate_conformance.contract.linearizability import Effect
 from lychgate_conformance.mutants import Mutant
-from mutants.stores.log_queue import LogQueue
+from lychgate_selftest.stores.log_queue import LogQueue
+from model_tests.harness.needs import needs_strace
 
 pytestmark = [
     pytest.mark.slow,
@@ -31,15 +32,15 @@ def assert_passed(report: Report) -> None:
 @pytest.mark.parametrize(
     ("store", "scenario"),
     [
-        ("mutants.stores.unusual:OwnIds", "add-task"),
-        ("mutants.stores.unusual:OwnIds", "random-1"),
-        ("mutants.stores.unusual:Header", "add-dead"),
-        ("mutants.stores.unusual:WriterThread", "add-dead"),
-        ("mutants.stores.unusual:OneByOne", "remove-large"),
-        ("mutants.stores.unusual:TakesToRead", "dead:a | dead:b list | list"),
-        ("mutants.stores.remote:RemoteStore", "add-dead"),
-        ("mutants.stores.remote:RemoteStore", "task:a,task=opaque task:b"),
-        ("mutants.stores.log_queue:LogQueue", "claim-and-ack"),
+        ("lychgate_selftest.stores.unusual:OwnIds", "add-task"),
+        ("lychgate_selftest.stores.unusual:OwnIds", "random-1"),
+        ("lychgate_selftest.stores.unusual:Header", "add-dead"),
+        ("lychgate_selftest.stores.unusual:WriterThread", "add-dead"),
+        ("lychgate_selftest.stores.unusual:OneByOne", "remove-large"),
+        ("lychgate_selftest.stores.unusual:TakesToRead", "dead:a | dead:b list | list"),
+        ("lychgate_selftest.stores.remote:RemoteStore", "add-dead"),
+        ("lychgate_selftest.stores.remote:RemoteStore", "task:a,task=opaque task:b"),
+        ("lychgate_selftest.stores.log_queue:LogQueue", "claim-and-ack"),
         ("examples.sqlite_queue:SqliteQueue", "random-3"),
         ("examples.sqlite_queue:SqliteQueue", "put:a claim quarantine*5000"),
     ],

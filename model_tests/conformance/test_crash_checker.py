@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from harness.needs import needs_strace
 from lychgate_tools.cli import main
+from model_tests.harness.needs import needs_strace
 
 pytestmark = needs_strace
 
@@ -88,7 +88,7 @@ def test_a_checker_that_always_rejects(place: Path, capfd: pytest.CaptureFixture
 def test_a_checker_that_does_not_flush(
     place: Path, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setattr("lychgate_conformance.program.checker.LIMIT_S", 1.0)
+    monkeypatch.setattr("lychgate_conformance.crash_tester.checker.LIMIT_S", 1.0)
     monkeypatch.delenv("PYTHONUNBUFFERED", raising=False)
     checker = "import sys\nfor _ in sys.stdin: print('ok')"
     assert main(_crash(place, ADD.format(journal=5), checker, "--stays")) == 2

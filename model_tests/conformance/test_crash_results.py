@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from dev.cli import main as dev
-from dev.crash import results
-from harness.needs import needs_strace
+from lychgate_dev.cli import main as dev
+from lychgate_dev.crash import results
+from model_tests.harness.needs import needs_strace
 
 pytestmark = pytest.mark.slow
 

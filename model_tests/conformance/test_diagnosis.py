@@ -8,14 +8,14 @@ from pathlib import Path
 
 import pytest
 
-from conformance import journals
-from conformance.small_stores import Folder, fsync
-from harness.needs import needs_strace
 from lychgate_conformance import Options, Target, run
-from lychgate_conformance.finding import Trigger
-from lychgate_conformance.linearizability import Effect
+from lychgate_conformance.contract.linearizability import Effect
 from lychgate_conformance.report.finding_text import finding_text
 from lychgate_conformance.report.known import read_known
+from lychgate_conformance.search.finding import Trigger
+from model_tests.conformance import journals
+from model_tests.conformance.small_stores import Folder, fsync
+from model_tests.harness.needs import needs_strace
 
 pytestmark = [pytest.mark.slow, needs_strace]
 

@@ -6,12 +6,12 @@ from typing import Any
 
 import pytest
 
-from conformance import job_table
-from conformance.small_stores import Folder
 from lychgate_conformance import Options, Report, Target, run
-from lychgate_conformance.linearizability import Effect
+from lychgate_conformance.contract.linearizability import Effect
 from lychgate_conformance.report.finding_text import finding_text
-from mutants.stores.unusual import OwnIds
+from lychgate_selftest.stores.unusual import OwnIds
+from model_tests.conformance import job_table
+from model_tests.conformance.small_stores import Folder
 
 
 def report_on(store: Any, scenario: str, kind: str = "calls") -> Report:

@@ -11,16 +11,16 @@ from pathlib import Path
 
 import pytest
 
-from conformance import small_stores
-from harness.needs import needs_injector
 from lychgate_conformance import Options, Target, run
-from lychgate_conformance.injector import Action
+from lychgate_conformance.contract.scenario import scenario
+from lychgate_conformance.execution.injector import Action
+from lychgate_conformance.execution.runner import run_scenario
 from lychgate_conformance.report.data import as_json
 from lychgate_conformance.report.text import as_text
-from lychgate_conformance.runner import run_scenario
-from lychgate_conformance.scenario import scenario
 from lychgate_conformance.suite import opened
-from mutants.stores.segments import SEGMENT_BYTES, SEGMENTS_MAX, Segments
+from lychgate_selftest.stores.segments import SEGMENT_BYTES, SEGMENTS_MAX, Segments
+from model_tests.conformance import small_stores
+from model_tests.harness.needs import needs_injector
 
 pytestmark = needs_injector
 

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import pytest
 
-from lychgate_conformance.finding import Event, abridged
-from lychgate_conformance.history_text import events_of
-from lychgate_conformance.linearizability import Call
+from lychgate_conformance.contract.linearizability import Call
+from lychgate_conformance.contract.scenario import Operation, Scenario
+from lychgate_conformance.execution.runner import Run
+from lychgate_conformance.execution.target import Target
 from lychgate_conformance.mutants import catalogue
-from lychgate_conformance.options import Options
-from lychgate_conformance.runner import Run
-from lychgate_conformance.scenario import Operation, Scenario
+from lychgate_conformance.search.finding import Event, abridged
+from lychgate_conformance.search.history_text import events_of
+from lychgate_conformance.search.options import Options
 from lychgate_conformance.suite import run
-from lychgate_conformance.target import Target
 
 
 @pytest.mark.parametrize(

@@ -16,12 +16,12 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from harness import graph
-from lychgate_conformance import linearizability
-from lychgate_conformance.capabilities import Capabilities
-from lychgate_conformance.models.delivery import Delivery
-from lychgate_conformance.scenario import Json, Operation
+from lychgate_conformance.contract import linearizability
+from lychgate_conformance.contract.capabilities import Capabilities
+from lychgate_conformance.contract.delivery import Delivery
+from lychgate_conformance.contract.scenario import Json, Operation
 from lychgate_tools.tlc.values import parse
+from model_tests.harness import graph
 
 CONTRACT = Path(__file__).with_name("DeliveryContract.tla").read_text("utf-8")
 

@@ -6,10 +6,16 @@ from typing import Any
 
 import pytest
 
-from lychgate_conformance.capabilities import Capabilities
-from lychgate_conformance.linearizability import Call, Effect, Violation, after_power_cut, judge
-from lychgate_conformance.models import model_for
-from lychgate_conformance.scenario import parse_operations
+from lychgate_conformance.contract.capabilities import Capabilities
+from lychgate_conformance.contract.linearizability import (
+    Call,
+    Effect,
+    Violation,
+    after_power_cut,
+    judge,
+)
+from lychgate_conformance.contract.profiles import model_for
+from lychgate_conformance.contract.scenario import parse_operations
 
 FAILED = {"error": {"code": "storage", "message": "EIO", "definite": False}}
 

@@ -7,12 +7,12 @@ from dataclasses import replace
 
 import pytest
 
-from dev.chapters.chapter import switches
-from dev.cli import main as dev
 from lychgate_conformance.mutants import Mutant, catalogue
+from lychgate_dev.chapters.chapter import switches
+from lychgate_dev.cli import main as dev
+from lychgate_selftest import trial
 from lychgate_tools.sql_server import missing_server, server_for
 from lychgate_tools.ui import ExitCode
-from mutants import trial
 
 MUTANTS = trial.suite_mutants()
 FIRST_WINS = MUTANTS["first-wins"]
@@ -51,7 +51,9 @@ def test_a_broken_edit_does_not_count() -> None:
 @pytest.mark.slow
 def test_a_backend_that_fails_without_the_bug_does_not_count() -> None:
     note = {"suite": "power-cut first-use lost"}
-    original = Mutant("original", "", "mutants.stores.original_disk:OriginalDisk", notes=note)
+    original = Mutant(
+        "original", "", "lychgate_selftest.stores.original_disk:OriginalDisk", notes=note
+    )
     if why := trial.missing_program(original):
         pytest.skip(why)
     assert trial.problem(original).startswith("without the bug, it reports lost")

@@ -12,10 +12,10 @@ from typing import cast
 
 import pytest
 
-from harness.needs import needs_strace
 from lychgate_conformance import Options, Target, run
 from lychgate_conformance.adapter.plain_store import ServedQueue, mapped
 from lychgate_conformance.report.text import as_text
+from model_tests.harness.needs import needs_strace
 
 
 @pytest.mark.parametrize("backend", ["disk", "delivery"])

@@ -12,9 +12,9 @@ from typing import Any
 
 import pytest
 
-from harness.needs import needs_injector
 from lychgate_conformance import Options, Target, run
-from lychgate_conformance.linearizability import Effect
+from lychgate_conformance.contract.linearizability import Effect
+from model_tests.harness.needs import needs_injector
 
 pytestmark = needs_injector
 

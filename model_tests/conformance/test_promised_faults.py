@@ -13,13 +13,13 @@ from typing import NamedTuple
 
 import pytest
 
-from harness.needs import needs_strace
 from lychgate_conformance import Options, Target
-from lychgate_conformance.explore import begin, explore
-from lychgate_conformance.finding import Finding, Kind
 from lychgate_conformance.mutants import catalogue
-from lychgate_conformance.plan import sweeps
+from lychgate_conformance.search.explore import begin, explore
+from lychgate_conformance.search.finding import Finding, Kind
+from lychgate_conformance.search.plan import sweeps
 from lychgate_conformance.suite import opened
+from model_tests.harness.needs import needs_strace
 
 GUIDE = Path(__file__).parents[2] / "docs/how-to/backends.md"
 

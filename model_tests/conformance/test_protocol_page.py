@@ -12,11 +12,11 @@ from typing import Any
 
 import pytest
 
-from conformance.languages import STORE, python_adapter
 from lychgate_conformance import Options, Target, run
 from lychgate_conformance.adapter.schema import load
-from lychgate_conformance.capabilities import Capabilities
+from lychgate_conformance.contract.capabilities import Capabilities
 from lychgate_conformance.report.text import as_text
+from model_tests.conformance.languages import STORE, python_adapter
 
 PAGE = Path(__file__).parents[2] / "docs/reference/protocol.md"
 TEXT = PAGE.read_text(encoding="utf-8")

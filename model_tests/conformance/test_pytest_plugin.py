@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from conformance.languages import python_adapter
+from model_tests.conformance.languages import python_adapter
 
 
 def run_pytest(where: Path, *words: str) -> subprocess.CompletedProcess[str]:
@@ -71,7 +71,7 @@ def test_a_failure_shows_its_finding_unless_it_is_known(project: Path) -> None:
 
 
 def test_a_guarantee_that_cannot_be_tested_fails(project: Path) -> None:
-    backend = shlex.join(["--", *python_adapter("conformance.small_stores:Folder")])
+    backend = shlex.join(["--", *python_adapter("model_tests.conformance.small_stores:Folder")])
     words = ["--lychgate-capability=uses_path=no", "-k", "power-cut"]
     done = run_pytest(project, f"--lychgate-backend={backend}", *words)
     assert done.returncode == 1 and "not tested: " in done.stdout

@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from examples import EXAMPLES
-from lychgate_conformance.scenario import Json
+from lychgate_conformance.contract.scenario import Json
+from model_tests.harness.paths import EXAMPLES
 
 pytestmark = pytest.mark.skipif(not shutil.which("ruby"), reason="ruby is not installed")
 

@@ -14,7 +14,6 @@ from pathlib import Path
 
 import pytest
 
-from harness.needs import needs_strace
 from lychgate_conformance.linux import strace
 from lychgate_conformance.linux.strace import RecordingError, parse
 from lychgate_conformance.powercut.micro_ops import EntryAdd, Scope, Sync, UnitWrite
@@ -31,6 +30,7 @@ from lychgate_conformance.recorder.recording import (
     record,
     snapshot,
 )
+from model_tests.harness.needs import needs_strace
 
 pytestmark = needs_strace
 

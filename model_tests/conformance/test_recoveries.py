@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import json
 
-from harness.needs import needs_strace
 from lychgate_conformance import Target
-from lychgate_conformance.crashes import Crashes
+from lychgate_conformance.contract.scenario import scenario
+from lychgate_conformance.execution.runner import run_scenario
 from lychgate_conformance.powercut.models import VERDICT_MODELS
 from lychgate_conformance.powercut.replay import Cut
-from lychgate_conformance.runner import run_scenario
-from lychgate_conformance.scenario import scenario
+from lychgate_conformance.search.crashes import Crashes
+from lychgate_conformance.search.trial import new_store
 from lychgate_conformance.suite import opened
-from lychgate_conformance.trial import new_store
-from mutants.stores.unusual import OwnIds
+from lychgate_selftest.stores.unusual import OwnIds
+from model_tests.harness.needs import needs_strace
 
 
 @needs_strace

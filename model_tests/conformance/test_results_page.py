@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from dev.cli import main as dev
-from dev.results import page
-from dev.results.stores import KINDS, Bug, Measured, Outcome
-from tools.programs import parse
+from lychgate_dev.cli import main as dev
+from lychgate_dev.results import page
+from lychgate_dev.results.stores import KINDS, Bug, Measured, Outcome
+from model_tests.tools.programs import parse
 
 pytestmark = pytest.mark.slow
 

@@ -6,9 +6,9 @@ from random import Random
 
 import pytest
 
-from lychgate_conformance.capabilities import Capabilities
-from lychgate_conformance.models import model_for
-from lychgate_conformance.scenario import Fault, FaultKind, Operation, scenario
+from lychgate_conformance.contract.capabilities import Capabilities
+from lychgate_conformance.contract.profiles import model_for
+from lychgate_conformance.contract.scenario import Fault, FaultKind, Operation, scenario
 
 
 def test_the_parts_of_a_scenario() -> None:

@@ -7,12 +7,12 @@ from itertools import pairwise
 
 import pytest
 
-from harness.needs import needs_injector
 from lychgate_conformance import Kind, Options, Target, run
-from lychgate_conformance.explore import Depth, Step, SweepResult
-from lychgate_conformance.plan import FixedSweep
-from lychgate_conformance.schedule import seconds_left
+from lychgate_conformance.search.explore import Depth, Step, SweepResult
+from lychgate_conformance.search.plan import FixedSweep
+from lychgate_conformance.search.schedule import seconds_left
 from lychgate_conformance.suite import Interrupted
+from model_tests.harness.needs import needs_injector
 
 
 @needs_injector

@@ -13,11 +13,11 @@ from pathlib import Path
 
 import pytest
 
-from conformance.languages import survivors
-from conformance.test_pytest_plugin import run_pytest
 from examples.third_party import servers
-from harness.needs import needs_proc, needs_strace
 from lychgate_tools.cli import main
+from model_tests.conformance.languages import survivors
+from model_tests.conformance.test_pytest_plugin import run_pytest
+from model_tests.harness.needs import needs_proc, needs_strace
 
 LISTENS = """
 import os, signal, socket, sys, time

@@ -7,10 +7,10 @@ from collections.abc import Mapping
 import pytest
 
 from lychgate_conformance import Options, Target, run
-from lychgate_conformance.models import delivery_scenarios, task_scenarios
+from lychgate_conformance.contract import delivery_scenarios, task_scenarios
+from lychgate_conformance.contract.scenario import Scenario, parse_operations, scenario
+from lychgate_conformance.contract.variants import Variants
 from lychgate_conformance.mutants import catalogue
-from lychgate_conformance.scenario import Scenario, parse_operations, scenario
-from lychgate_conformance.variants import Variants
 
 
 @pytest.mark.parametrize("part", ["before", "during"])

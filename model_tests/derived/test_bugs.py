@@ -1,16 +1,16 @@
-"""Each machine notices the deliberate bugs of conformance/mutants/machines.txt."""
+"""Each machine notices the deliberate bugs of conformance/lychgate_selftest/machines.txt."""
 
 from __future__ import annotations
 
 import pytest
 
-from derived.queue.test_queue import quiet, search  # noqa: F401
-from derived.queue.test_queue_calls import fail_each_step
-from derived.queue.test_queue_stories import sweep
-from harness.machines import machine_of
-from harness.queue_history import Rejected
-from harness.walk import Difference, walk_every_edge
 from lychgate_conformance.mutants import Mutant, catalogue, planted
+from model_tests.derived.queue.test_queue import quiet, search  # noqa: F401
+from model_tests.derived.queue.test_queue_calls import fail_each_step
+from model_tests.derived.queue.test_queue_stories import sweep
+from model_tests.harness.machines import machine_of
+from model_tests.harness.queue_history import Rejected
+from model_tests.harness.walk import Difference, walk_every_edge
 
 pytestmark = pytest.mark.slow
 

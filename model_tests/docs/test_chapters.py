@@ -11,13 +11,13 @@ from pathlib import Path
 
 import pytest
 
-from dev.chapters import evidence, excerpts, markdown, traces
-from dev.chapters.chapter import CORE, ROOT, Chapter, Switch, chapters, operators, switches
 from lychgate_conformance.mutants.edits import Edit
-from lychgate_tools.page import sources
-from lychgate_tools.page.from_dead_letter import MODULE_PATH
-from lychgate_tools.page.trace import Difference
+from lychgate_dev.chapters import evidence, excerpts, markdown, traces
+from lychgate_dev.chapters.chapter import CORE, ROOT, Chapter, Switch, chapters, operators, switches
 from lychgate_tools.tlc.spec_dir import own_spec
+from lychgate_tools.traces import sources
+from lychgate_tools.traces.from_dead_letter import MODULE_PATH
+from lychgate_tools.traces.trace import Difference
 from lychgate_tools.ui import UserError
 
 FOLDER = ROOT / markdown.FOLDER

@@ -25,11 +25,11 @@ from pathlib import Path
 
 import pytest
 
-from harness.needs import needs_injector, needs_strace
 from lychgate import Disk, Queue, Registry
 from lychgate.backend import Backend
 from lychgate_tools.sql_server import PostgresServer
-from tools.programs import PROGRAMS, executable, parse
+from model_tests.harness.needs import needs_injector, needs_strace
+from model_tests.tools.programs import PROGRAMS, executable, parse
 
 ROOT = Path(__file__).parents[2]
 PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", ROOT / "docs/README.md"]

@@ -13,14 +13,14 @@ from pathlib import Path
 
 import pytest
 
-from conformance.browser import Browser
-from dev.chapters import traces
-from dev.chapters.chapter import Chapter, chapters, switches
-from dev.cli import main as dev
-from dev.site.links import broken
-from dev.site.sources import API_ENTRY
-from lychgate_tools.page.figure import describe
+from lychgate_dev.chapters import traces
+from lychgate_dev.chapters.chapter import Chapter, chapters, switches
+from lychgate_dev.cli import main as dev
+from lychgate_dev.site.links import broken
+from lychgate_dev.site.sources import API_ENTRY
+from lychgate_tools.traces.figure import describe
 from lychgate_tools.ui import ExitCode
+from model_tests.conformance.browser import Browser
 
 ROOT = Path(__file__).parents[2]
 

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from engine.faults import Store
-from engine.queue_apps import KINDS, App
+from model_tests.engine.faults import Store
+from model_tests.engine.queue_apps import KINDS, App
 
 
 @pytest.fixture(params=["sync", "asyncio"])

@@ -20,11 +20,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, TypeVar
 
-from engine.step_names import step_of
-from harness.scheduler import SystemCall
 from lychgate import Disk
 from lychgate.core.fs import OpenMode, Status
 from lychgate.disk.os_fs import OsFs
+from model_tests.engine.step_names import step_of
+from model_tests.harness.scheduler import SystemCall
 
 R = TypeVar("R")
 

@@ -13,9 +13,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 import lychgate
-from harness.scheduler import SystemCall
 from lychgate.core.wal import NAME_PATTERN
 from lychgate.delivery import segments
+from model_tests.harness.scheduler import SystemCall
 
 LOCK, LIVE, COPY, LOG, DIRECTORY = "lock", "live", "copy", "log", "directory"
 QUEUE_LOCK, META, SEGMENT = "queue lock", "meta", "segment"  # The delivery queue has these files.

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from engine.faults import ERRNOS, Fault, Store
-from engine.queue_apps import JOB, PATIENCE_S
 from lychgate import Disk, Limits, Queue, Registry, StorageError
 from lychgate.queue import backend_store
+from model_tests.engine.faults import ERRNOS, Fault, Store
+from model_tests.engine.queue_apps import JOB, PATIENCE_S
 
 
 def values(disk: Disk) -> list[object]:

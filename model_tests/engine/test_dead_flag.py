@@ -5,7 +5,7 @@ See requirements D19, D29 and D32.
 
 from __future__ import annotations
 
-from engine.faults import Store
+from model_tests.engine.faults import Store
 
 
 def healed(store: Store) -> bool:

@@ -14,11 +14,11 @@ from random import Random
 
 import pytest
 
-from engine.faults import Fault, Store, is_free, no_leak
 from lychgate import ClosedError, DeadTasksLockTimeout, Disk, StorageError
 from lychgate.core import lock
 from lychgate.core.fs import OpenMode
 from lychgate.disk.os_fs import OsFs
+from model_tests.engine.faults import Fault, Store, is_free, no_leak
 
 
 @pytest.fixture

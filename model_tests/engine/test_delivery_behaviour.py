@@ -6,7 +6,6 @@ import errno
 import random
 from collections.abc import Callable
 
-from engine.delivery_damage import COMPACTED, LIMITS, PATH, WIDE, made, open_queue
 from lychgate.delivery.errors import DeliveryCorrupt, DeliveryLocked, Result
 from lychgate.delivery.limits import Capacity
 from lychgate.delivery.results import Claim, Enqueued, ItemView
@@ -15,6 +14,7 @@ from lychgate_conformance.powercut.state import cached_state, crash_state_of
 from lychgate_tools.simulator.faults import SimulatedFault
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.machine import Machine
+from model_tests.engine.delivery_damage import COMPACTED, LIMITS, PATH, WIDE, made, open_queue
 
 
 class Desk:

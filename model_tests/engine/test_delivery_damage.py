@@ -6,9 +6,9 @@ from collections.abc import Callable
 
 import pytest
 
-from engine.delivery_damage import CHECKS, LIMITS, FoundItems, made, opened
 from lychgate.delivery.errors import DeliveryLimits
 from lychgate.delivery.limits import Capacity
+from model_tests.engine.delivery_damage import CHECKS, LIMITS, FoundItems, made, opened
 
 
 @pytest.mark.parametrize("check", CHECKS, ids=lambda check: check.__name__)

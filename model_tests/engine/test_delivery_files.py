@@ -16,7 +16,6 @@ from typing import Any
 
 import pytest
 
-from engine.faults import HeldFs
 from lychgate import ClosedError, ConfigError, Refused, StorageError
 from lychgate.delivery import DeliveryBusy, DeliveryCorrupt, DeliveryLocked, DeliveryQueue, Result
 from lychgate.delivery.format import (
@@ -27,6 +26,7 @@ from lychgate.delivery.format import (
     encode_manifest,
 )
 from lychgate.disk.os_fs import OsFs
+from model_tests.engine.faults import HeldFs
 
 FORMATS = (Path(__file__).parents[2] / "docs/reference/formats.md").read_text(encoding="utf-8")
 

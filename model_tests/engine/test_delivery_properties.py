@@ -9,7 +9,6 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from harness.host import STORE, Host
 from lychgate.delivery import DeliveryQueue, Result
 from lychgate.delivery.format import (
     REASON_BYTES_MAX,
@@ -30,6 +29,7 @@ from lychgate.delivery.format import (
 from lychgate.delivery.limits import Capacity, pack
 from lychgate.delivery.results import cut_reason
 from lychgate.delivery.segments import parse_segment_name, segment_name
+from model_tests.harness.host import STORE, Host
 
 u32 = st.integers(0, U32_MAX)
 u64 = st.integers(0, U64_MAX)

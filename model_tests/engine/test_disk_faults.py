@@ -19,10 +19,10 @@ from pathlib import Path
 
 import pytest
 
-from engine.faults import ERRNOS, Fault, Store, no_leak
 from lychgate import LychgateError, StorageError
 from lychgate.core import wal
 from lychgate_conformance.linux.scratch import memory_directory
+from model_tests.engine.faults import ERRNOS, Fault, Store, no_leak
 
 Call = Callable[[Store], object]
 

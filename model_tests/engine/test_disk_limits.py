@@ -17,8 +17,8 @@ from typing import Any
 
 import pytest
 
-from engine.faults import Store, no_leak
 from lychgate import ClosedError, ConfigError, Disk, LychgateError, Refused, StorageError
+from model_tests.engine.faults import Store, no_leak
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 

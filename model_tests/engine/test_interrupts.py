@@ -14,12 +14,12 @@ from typing import Any
 
 import pytest
 
-from engine.faults import Store, is_free, open_files, stop_after
 from lychgate import Disk, StorageError
 from lychgate.core.dead_letters import DeadLetters
 from lychgate.core.lines import seal
 from lychgate.delivery import DeliveryQueue
 from lychgate.disk import os_fs
+from model_tests.engine.faults import Store, is_free, open_files, stop_after
 
 pytestmark = pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
 

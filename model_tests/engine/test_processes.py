@@ -12,11 +12,11 @@ from pathlib import Path
 
 import pytest
 
-from engine.faults import FaultyFs, Store, is_free, no_leak, stop_after
-from harness.needs import needs_proc
 from lychgate import Disk
 from lychgate.core.fs import OpenMode
 from lychgate.disk.os_fs import OsFs
+from model_tests.engine.faults import FaultyFs, Store, is_free, no_leak, stop_after
+from model_tests.harness.needs import needs_proc
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 

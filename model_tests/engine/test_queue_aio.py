@@ -16,9 +16,9 @@ from unittest.mock import patch
 
 import pytest
 
-from engine.queue_apps import PATIENCE_S
 from lychgate import Disk, Limits, Nil, Queue, Registry, TaskCall, aio
 from lychgate.testing import Memory
+from model_tests.engine.queue_apps import PATIENCE_S
 
 
 @pytest.mark.parametrize("is_cancelled", [True, False], ids=["run is cancelled", "the loop ends"])

@@ -11,8 +11,8 @@ from unittest import mock
 
 import pytest
 
-from engine.queue_apps import App
 from lychgate import ConfigError, Current, Disk, Limits, QueueFull, Refused, TaskCall, current
+from model_tests.engine.queue_apps import App
 
 PROGRAM = """
 from lychgate import Queue, TaskCall, aio, task

@@ -13,11 +13,11 @@ from typing import Any
 
 import pytest
 
-from engine.queue_apps import PATIENCE_S, App
 from lychgate import ConfigError, Limits, Queue, QueueClosed, QueueFull, Registry, aio
 from lychgate.aio.queue import KEYED_CALLS_MAX
 from lychgate.backend import REQUIRED
 from lychgate.testing import Memory
+from model_tests.engine.queue_apps import PATIENCE_S, App
 
 _PRELUDE = """
 import os, signal, sys

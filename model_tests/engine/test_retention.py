@@ -12,12 +12,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from engine.faults import Fault, Store
 from lychgate import ConfigError, Disk, Queue, configure
 from lychgate.core.lines import seal
 from lychgate.disk.format import dead_line, failed_at, parse_dead
 from lychgate.records import JSON, DeadTask
 from lychgate.retention import Sweeps
+from model_tests.engine.faults import Fault, Store
 
 PERIOD = 100.0
 START = 1_700_000_000.0

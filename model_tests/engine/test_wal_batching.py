@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from engine.faults import Fault, FaultyFs, Store
 from lychgate import Refused, StorageError
+from model_tests.engine.faults import Fault, FaultyFs, Store
 
 
 class Clock(FaultyFs):

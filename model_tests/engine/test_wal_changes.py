@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from engine.faults import Fault, Store
 from lychgate.core import wal
 from lychgate.core.lines import seal
+from model_tests.engine.faults import Fault, Store
 
 
 @pytest.fixture

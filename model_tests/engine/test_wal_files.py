@@ -9,10 +9,10 @@ from unittest import mock
 
 import pytest
 
-from engine.faults import Fault, Store
 from lychgate import Disk, StorageError
 from lychgate.core import wal
 from lychgate.core.lines import seal
+from model_tests.engine.faults import Fault, Store
 
 
 def write(path: Path, number: int, *lines: bytes) -> Path:

@@ -1,6 +1,6 @@
 """The command `python -m harness JOB ARGUMENTS`, which does a job of `jobs.py` and prints JSON.
 
-`tools/dev/harness.py` is the other end.
+`tools/lychgate_dev/harness.py` is the other end.
 """
 
 from __future__ import annotations
@@ -9,8 +9,8 @@ import json
 import signal
 import sys
 
-from harness import jobs
 from lychgate_tools.ui import ExitCode, UserError
+from model_tests.harness import jobs
 
 if __name__ == "__main__":
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # Both signals must also end TLC.

@@ -6,13 +6,13 @@ import math
 from collections.abc import Callable, Mapping
 from typing import Any, cast
 
-from harness.scheduler import Process, Scheduler
-from harness.stepping import SteppingFs
 from lychgate.core.lock import FLAG_BYTES
 from lychgate_conformance.powercut.micro_ops import Node
 from lychgate_conformance.powercut.state import DIRECTORY, crash_state_of
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.machine import Machine
+from model_tests.harness.scheduler import Process, Scheduler
+from model_tests.harness.stepping import SteppingFs
 
 STORE = "/store"
 

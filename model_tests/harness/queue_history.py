@@ -23,10 +23,10 @@ from dataclasses import dataclass, field
 from functools import cache, lru_cache
 from typing import Any, NamedTuple, assert_never
 
-from harness import events as ev
-from harness import graph
-from harness.events import Event, Rules
 from lychgate_tools.tlc.values import mapping
+from model_tests.harness import events as ev
+from model_tests.harness import graph
+from model_tests.harness.events import Event, Rules
 
 
 class Rejected(AssertionError):

@@ -34,9 +34,9 @@ from typing import Any, ClassVar, cast
 from hypothesis import reject, stateful
 from hypothesis import strategies as st
 
-from harness import graph
 from lychgate_tools.tlc import cfg
 from lychgate_tools.tlc.values import parse
+from model_tests.harness import graph
 
 Rule = Callable[..., None]
 

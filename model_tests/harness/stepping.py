@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from harness.scheduler import Process, Scheduler, Shutdown, SystemCall
 from lychgate.core.fs import Fs
+from model_tests.harness.scheduler import Process, Scheduler, Shutdown, SystemCall
 
 FACTS = frozenset({"now", "elapsed", "random", "pid", "boot", "resolve"})
 """The methods of `Fs` that change nothing and cannot fail, so no thread stops before them."""

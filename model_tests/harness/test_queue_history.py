@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from harness.events import (
+from model_tests.harness.events import (
     Began,
     Drained,
     Ended,
@@ -25,7 +25,7 @@ from harness.events import (
     Stopping,
     Time,
 )
-from harness.queue_history import Rejected, judge
+from model_tests.harness.queue_history import Rejected, judge
 
 SQL, DISK = Rules(max_crashes=2), Rules(atomic=False, max_crashes=2)
 EMPTY = Seen({}, set())

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from functools import cache
 
-from harness import graph
-from harness.queue_history import Rejected
 from lychgate_tools.tlc.values import render
+from model_tests.harness import graph
+from model_tests.harness.queue_history import Rejected
 
 _PLAIN = "MarkAlone BeginRun Finish IsRefused Leave Wait EndLease Stop EndGrace GiveUp Restart"
 _SIGNATURES = {"Claim": ["Kinds"], "EndRun": ["Outcomes"], "Send": ["Outcomes"]}

@@ -14,8 +14,8 @@ from typing import NamedTuple
 
 import pytest
 
-from harness.search import run_machine
-from harness.spec_machine import Edge, Model, SpecMachine, action_of, load
+from model_tests.harness.search import run_machine
+from model_tests.harness.spec_machine import Edge, Model, SpecMachine, action_of, load
 
 DETOUR_MAX = 30
 """A path takes at most this many known edges in a row, to get to one that was not yet taken."""

@@ -19,13 +19,13 @@ from dataclasses import dataclass
 from itertools import count
 from pathlib import Path
 
-from harness import events
-from harness.queue_history import Rejected
 from lychgate import NotRetriable, Queue, Sql, SqlError
 from lychgate.queue.job import from_json
 from lychgate_tools.sql_server import connected
-from sql.soak_journal import LEASE_S, Journal
-from sql.soak_worker import LIMITS, MAX_RETRIES, TASKS, act
+from model_tests.harness import events
+from model_tests.harness.queue_history import Rejected
+from model_tests.sql.soak_journal import LEASE_S, Journal
+from model_tests.sql.soak_worker import LIMITS, MAX_RETRIES, TASKS, act
 
 _PATH = os.pathsep.join(sys.path)
 RULES = events.Rules(max_crashes=LIMITS.max_crashes)
@@ -72,7 +72,13 @@ class Fleet:
             while len(self._processes) < self._size:
                 name = f"w{next(self._numbers)}"
                 self._processes[name] = subprocess.Popen(
-                    [sys.executable, "-m", "sql.soak_worker", str(self._journal.path), name],
+                    [
+                        sys.executable,
+                        "-m",
+                        "model_tests.sql.soak_worker",
+                        str(self._journal.path),
+                        name,
+                    ],
                     env={**os.environ, "LYCHGATE_SQL_URL": self._url, "PYTHONPATH": _PATH},
                     stdin=subprocess.DEVNULL,
                 )

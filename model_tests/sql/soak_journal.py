@@ -16,8 +16,17 @@ from dataclasses import asdict, replace
 from itertools import pairwise
 from pathlib import Path
 
-from harness import events
-from harness.events import Enqueued, Event, Heard, Killed, Silent, Started, Stopped, Time
+from model_tests.harness import events
+from model_tests.harness.events import (
+    Enqueued,
+    Event,
+    Heard,
+    Killed,
+    Silent,
+    Started,
+    Stopped,
+    Time,
+)
 
 LEASE_S = 1.5
 

@@ -1,4 +1,4 @@
-"""Runs one worker of a soak, as `python -m sql.soak_worker JOURNAL NAME`, and defines its task.
+"""Runs one worker of a soak, as `soak_worker JOURNAL NAME`, and defines its task.
 
 LYCHGATE_SQL_URL names the database, because other users of a machine can read a command line.
 SIGUSR1 makes the worker drop all its connections, whatever they are doing.
@@ -19,10 +19,10 @@ from itertools import count
 from pathlib import Path
 from typing import TypeVar
 
-from harness.events import Began, Ended, Heard, Silent, Started, Stopped
 from lychgate import Limits, Queue, Registry, Sql, current
 from lychgate.clock import SystemClock
-from sql.soak_journal import LEASE_S, Journal
+from model_tests.harness.events import Began, Ended, Heard, Silent, Started, Stopped
+from model_tests.sql.soak_journal import LEASE_S, Journal
 
 T = TypeVar("T")
 

@@ -24,7 +24,7 @@ from lychgate_conformance.backends.sqlite_store import Rollback
 from lychgate_conformance.mutants import Mutant, catalogue
 from lychgate_conformance.report.result import Report
 from lychgate_conformance.report.text import as_text
-from mutants.stores import unusual
+from lychgate_selftest.stores import unusual
 
 EXAMPLE = "lychgate_conformance.backends.sqlite_store:Rollback"
 CLAIMING = "examples.postgres_claims:PostgresClaims"

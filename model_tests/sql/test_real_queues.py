@@ -13,12 +13,12 @@ from pathlib import Path
 
 import pytest
 
-from dev.results.releases import outcome_of
-from examples import EXAMPLES
-from harness.needs import needs_injector
 from lychgate_conformance import Options, Target, run
 from lychgate_conformance.report.text import as_text
+from lychgate_dev.results.releases import outcome_of
 from lychgate_tools.sql_server import SqlServer
+from model_tests.harness.needs import needs_injector
+from model_tests.harness.paths import EXAMPLES
 
 ADAPTERS = {
     "pgqueuer": "examples.third_party.pgqueuer_store:Pgqueuer",

@@ -11,7 +11,6 @@ from typing import Any
 
 import pytest
 
-from engine.queue_apps import JOB, PATIENCE_S
 from lychgate import Limits, Queue, Registry, Sql, SqlError, TaskCall
 from lychgate.clock import SystemClock
 from lychgate.records import JSON
@@ -19,7 +18,8 @@ from lychgate.sql.pool import Lane
 from lychgate.store import Slot
 from lychgate_tools.cli import main
 from lychgate_tools.sql_server import SqlServer
-from sql.database import ask, do
+from model_tests.engine.queue_apps import JOB, PATIENCE_S
+from model_tests.sql.database import ask, do
 
 TASKS = Registry()
 ANY_TYPE = ["CAST(x'ff' AS text)", "x'ff'", "''", "'12 monkeys'", "1.5"]

@@ -16,8 +16,8 @@ from itertools import count
 import pytest
 
 from lychgate import ClaimLost, Sql, SqlError
-from sql.conftest import MakeSql
-from sql.database import ENDS, ask, do, interrupt_all, lose_answer, owners
+from model_tests.sql.conftest import MakeSql
+from model_tests.sql.database import ENDS, ask, do, interrupt_all, lose_answer, owners
 
 STEPS = {"finish": "remove_task", "retry": "add_task", "dead_letter": "add_dead_task"}
 

@@ -8,9 +8,9 @@ import pytest
 
 from lychgate import Sql, Undecodable
 from lychgate_tools.cli import main
-from sql.conftest import MakeSql
-from sql.database import do
-from tools.dead_stores import job
+from model_tests.sql.conftest import MakeSql
+from model_tests.sql.database import do
+from model_tests.tools.dead_stores import job
 
 
 def test_every_action(make: MakeSql, url: str, capsys: pytest.CaptureFixture[str]) -> None:

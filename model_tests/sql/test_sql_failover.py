@@ -15,8 +15,8 @@ from lychgate.sql.driver import Connection
 from lychgate.sql.options import driver_of
 from lychgate.sql.schema import apply
 from lychgate_tools.sql_server import SqlServer
-from sql.database import do, idle_connections
-from sql.replicas import Primary, Standby, pgbouncer
+from model_tests.sql.database import do, idle_connections
+from model_tests.sql.replicas import Primary, Standby, pgbouncer
 
 
 def _until(condition: Callable[[], bool], seconds: float = 60.0) -> None:

@@ -6,12 +6,12 @@ from contextlib import closing
 
 import pytest
 
-from derived.sql import test_sql_store as sql_machine
-from harness.walk import run_examples, walk_every_edge
 from lychgate.sql.store import SqlStore
 from lychgate.store import NewTask, Receipt
 from lychgate_tools.sql_server import SqlServer
-from sql.database import do
+from model_tests.derived.sql import test_sql_store as sql_machine
+from model_tests.harness.walk import run_examples, walk_every_edge
+from model_tests.sql.database import do
 
 
 @pytest.mark.slow

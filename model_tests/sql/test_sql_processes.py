@@ -14,7 +14,7 @@ HERE = Path(__file__).parent
 
 def start(program: str, *arguments: str) -> subprocess.Popen[str]:
     """Start a program of this directory in its own process."""
-    environment = {**os.environ, "PYTHONPATH": str(HERE.parent)}
+    environment = {**os.environ, "PYTHONPATH": str(HERE.parents[1])}
     command = [sys.executable, str(HERE / program), *arguments]
     return subprocess.Popen(
         command,

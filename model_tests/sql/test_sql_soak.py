@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from harness.events import Began, Killed, Seen, Silent
-from harness.queue_history import Rejected, judge
-from sql.soak import RULES, Plan, soak
+from model_tests.harness.events import Began, Killed, Seen, Silent
+from model_tests.harness.queue_history import Rejected, judge
+from model_tests.sql.soak import RULES, Plan, soak
 
 
 @pytest.mark.slow

@@ -6,7 +6,7 @@ import argparse
 import sys
 from collections.abc import Sequence
 
-from dev.cli import DEV
+from lychgate_dev.cli import DEV
 from lychgate_tools.cli import LYCHGATE
 
 PROGRAMS = {program.name: program for program in (LYCHGATE, DEV)}

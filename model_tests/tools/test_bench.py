@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from dev.bench.measure import compare
-from dev.cli import main as dev
+from lychgate_dev.bench.measure import compare
+from lychgate_dev.cli import main as dev
 from lychgate_tools.sql_server import PostgresServer
 
 pytestmark = pytest.mark.slow

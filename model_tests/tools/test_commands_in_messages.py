@@ -13,15 +13,15 @@ from zlib import crc32
 
 import pytest
 
-import dev
 import lychgate
 import lychgate_conformance
+import lychgate_dev as dev
 import lychgate_tools
 from lychgate import Disk, SchemaError, Sql
 from lychgate.delivery import DeliveryCorrupt, DeliveryQueue
 from lychgate_tools.cli import main
 from lychgate_tools.ui import UserError
-from tools.programs import PROGRAM_OF, parse
+from model_tests.tools.programs import PROGRAM_OF, parse
 
 COMMAND = re.compile(r"((?:\blychgate|\./dev) ([a-z]+))\b((?:'[^'\n]*'|[^`;,()'\n])*)")
 

@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from engine.delivery_damage import COMPACTED, MANY, SEGMENT, WIDE, made
 from lychgate import Disk
 from lychgate_tools.cli import main
 from lychgate_tools.operate.inspect import explain
+from model_tests.engine.delivery_damage import COMPACTED, MANY, SEGMENT, WIDE, made
 
 SCRIPT = [*MANY, "quarantine"]
 

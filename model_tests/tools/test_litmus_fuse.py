@@ -7,8 +7,8 @@ import struct
 
 import pytest
 
-from dev.litmus.blocklog import BLOCK_BYTES, Flush, Mark, Write
-from dev.litmus.fuse import OLD, BlockServer
+from lychgate_dev.real_disks.blocklog import BLOCK_BYTES, Flush, Mark, Write
+from lychgate_dev.real_disks.fuse import OLD, BlockServer
 
 pytestmark = pytest.mark.slow
 

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from dev.cli import main as dev
-from dev.litmus import page
-from dev.litmus.handbook import BEGIN, END, GROUPS, PROGRAMS, portable, rewritten
+from lychgate_dev.cli import main as dev
+from lychgate_dev.real_disks import page
+from lychgate_dev.real_disks.handbook import BEGIN, END, GROUPS, PROGRAMS, portable, rewritten
 from lychgate_tools.litmus.programs import LITMUS
 from lychgate_tools.ui import ExitCode
 

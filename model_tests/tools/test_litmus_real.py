@@ -15,13 +15,13 @@ from pathlib import Path
 
 import pytest
 
-from conformance.languages import children_of, fields_of_stat
-from dev.litmus import jobs
-from dev.litmus.filesystems import FILE_SYSTEMS, FileSystem
-from dev.litmus.judge import Judge
 from lychgate_conformance.linux import procfs
+from lychgate_dev.real_disks import jobs
+from lychgate_dev.real_disks.filesystems import FILE_SYSTEMS, FileSystem
+from lychgate_dev.real_disks.judge import Judge
 from lychgate_tools.litmus.programs import LITMUS
 from lychgate_tools.ui import ExitCode
+from model_tests.conformance.languages import children_of, fields_of_stat
 
 pytestmark = pytest.mark.slow
 
@@ -93,7 +93,7 @@ def test_nothing_is_left_when_it_is_ended(
     The kernel tells the driver when its parent dies.
     """
     child = subprocess.Popen(
-        [sys.executable, "-m", "dev.cli", "litmus", "--fs", system.name],
+        [sys.executable, "-m", "lychgate_dev.cli", "litmus", "--fs", system.name],
         env={**os.environ, "TMPDIR": str(tmp_path)},
         stdin=subprocess.DEVNULL,
         stdout=subprocess.DEVNULL,

@@ -14,14 +14,14 @@ from pathlib import Path
 
 import pytest
 
-from conformance.languages import survivors
-from dev.cli import main as dev
-from dev.main_job import processes
-from dev.main_job.outcomes import Outcome, summarise
-from dev.main_job.parts import Part, all_parts, as_typed, main_parts
-from dev.main_job.result import Result
+from lychgate_dev.cli import main as dev
+from lychgate_dev.main_job import processes
+from lychgate_dev.main_job.outcomes import Outcome, summarise
+from lychgate_dev.main_job.parts import Part, all_parts, as_typed, main_parts
+from lychgate_dev.main_job.result import Result
 from lychgate_tools.ui import ExitCode, Status
-from tools.programs import main, parse
+from model_tests.conformance.languages import survivors
+from model_tests.tools.programs import main, parse
 
 pytestmark = pytest.mark.slow
 
@@ -180,7 +180,7 @@ def test_ctrl_c_ends_the_run_and_all_that_it_has_started(tmp_path: Path) -> None
     reports.mkdir()
     (reports / "index.html").write_text("the verdicts of an earlier run")
     job = subprocess.Popen(
-        [sys.executable, "-m", "dev.cli", "run", "--report", str(reports)],
+        [sys.executable, "-m", "lychgate_dev.cli", "run", "--report", str(reports)],
         env={**os.environ, "MARK": str(tmp_path), "PYTHONPATH": os.pathsep.join(sys.path)},
         stdout=subprocess.DEVNULL,
         stderr=subprocess.PIPE,

@@ -16,15 +16,15 @@ from pathlib import Path
 
 import pytest
 
-from dev.litmus import jobs
-from dev.litmus.blocklog import BLOCK_BYTES
-from dev.litmus.filesystems import FILE_SYSTEMS
-from dev.litmus.fuse import BlockServer
-from dev.litmus.machine import LoopDisk
-from dev.litmus.real import MountedDirectory
 from lychgate.core.dead_letters import DeadLetters
 from lychgate.core.lines import seal
 from lychgate.disk.os_fs import OsFs
+from lychgate_dev.real_disks import jobs
+from lychgate_dev.real_disks.blocklog import BLOCK_BYTES
+from lychgate_dev.real_disks.filesystems import FILE_SYSTEMS
+from lychgate_dev.real_disks.fuse import BlockServer
+from lychgate_dev.real_disks.machine import LoopDisk
+from lychgate_dev.real_disks.real import MountedDirectory
 
 Add = Callable[[Path, bytes], None]
 X, Y = seal(b"x" * 200), seal(b"y" * 200)

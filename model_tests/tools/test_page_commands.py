@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from lychgate_tools.page.lessons.lesson import LESSONS
+from lychgate_tools.lessons.lesson import LESSONS
 from lychgate_tools.ui import ExitCode
-from tools.programs import main
+from model_tests.tools.programs import main
 
 LESSON = "no-fsync-dir"
 

@@ -14,8 +14,8 @@ from pathlib import Path
 
 import pytest
 
-from dev.cli import DEV
-from engine import delivery_damage
+from lychgate_dev.cli import DEV
+from model_tests.engine import delivery_damage
 
 pytestmark = pytest.mark.slow
 
@@ -313,7 +313,7 @@ def _ending(place: Path, *words: str, **variables: str) -> tuple[int, list[str]]
     env = {"PATH": str(place.parent / "bin"), "HOME": str(place.parent), **variables}
     done = subprocess.run(
         ["bash", str(place / "test"), *words],
-        env=env | {"PYTHONPATH": str(ROOT / "model_tests")},
+        env=env | {"PYTHONPATH": str(ROOT)},
         capture_output=True,
         text=True,
         start_new_session=True,  # One of the tests sends Ctrl-C to its process group.

@@ -12,14 +12,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from conformance.browser import Browser
-from lychgate_tools.page import draw, frame, sources, terminal
-from lychgate_tools.page.disk import files_of
-from lychgate_tools.page.figure import describe, figure
-from lychgate_tools.page.file_contents import NULS, of_cells, of_file
-from lychgate_tools.page.lessons import render
-from lychgate_tools.page.lessons.lesson import LESSONS
-from lychgate_tools.page.trace import Difference, Excerpt, File, Piece, Step, Survivor, Trace
+from lychgate_tools.lessons import render
+from lychgate_tools.lessons.lesson import LESSONS
+from lychgate_tools.traces import draw, frame, sources, terminal
+from lychgate_tools.traces.disk import files_of
+from lychgate_tools.traces.figure import describe, figure
+from lychgate_tools.traces.file_contents import NULS, of_cells, of_file
+from lychgate_tools.traces.trace import Difference, Excerpt, File, Piece, Step, Survivor, Trace
+from model_tests.conformance.browser import Browser
 
 A, TORN = Piece("record", "a"), Piece("torn", "b")
 LOG = File("log", (A,), (Survivor((A,)), Survivor((TORN,), is_bad=True)), "locked by A")

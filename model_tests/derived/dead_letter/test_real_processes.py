@@ -18,11 +18,11 @@ from typing import NamedTuple
 
 import pytest
 
-from harness.disk_files import LIVE, LOCK, LOG, as_file, waiting_tasks
 from lychgate_tools.tlc import toolchain
 from lychgate_tools.tlc.runner import Runner, TlcTask
 from lychgate_tools.tlc.spec_dir import own_spec
 from lychgate_tools.tlc.values import render
+from model_tests.harness.disk_files import LIVE, LOCK, LOG, as_file, waiting_tasks
 
 pytestmark = pytest.mark.slow
 
@@ -50,7 +50,12 @@ class RealProcess:
         self.timed_out = False
         self.tasks: list[str] = []
         self._child = subprocess.Popen(
-            [sys.executable, "-m", "derived.dead_letter.support.real_worker", str(directory)],
+            [
+                sys.executable,
+                "-m",
+                "model_tests.derived.dead_letter.support.real_worker",
+                str(directory),
+            ],
             env={**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)},
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,

@@ -17,10 +17,6 @@ from typing import Any
 import pytest
 from hypothesis.stateful import invariant
 
-from derived.delivery.support.system import REASONS, System, file_name
-from harness.host import STORE
-from harness.spec_machine import SpecMachine, State, action, load
-from harness.walk import run_examples, walk_every_edge
 from lychgate import StorageError
 from lychgate.core.lock import clean_flag
 from lychgate.delivery.errors import DeliveryCorrupt, DeliveryPoisoned, Result
@@ -28,6 +24,10 @@ from lychgate.delivery.queue import DeliveryQueue
 from lychgate.delivery.recovery import Truncation
 from lychgate.delivery.results import Enqueued
 from lychgate.delivery.segments import LOCK
+from model_tests.derived.delivery.support.system import REASONS, System, file_name
+from model_tests.harness.host import STORE
+from model_tests.harness.spec_machine import SpecMachine, State, action, load
+from model_tests.harness.walk import run_examples, walk_every_edge
 
 READING = ("ListQueue", "ReadMeta", "ReadSegment")
 BETWEEN_CALLS = ("down", "idle", "poisoned", "corrupt")

@@ -17,11 +17,6 @@ from typing import Any
 import pytest
 from hypothesis.stateful import invariant
 
-from derived.delivery.support.consumer import draw_buffer_sizes
-from harness.disk_files import text
-from harness.host import STORE, Host, HostFs, ShortFs
-from harness.spec_machine import SpecMachine, action
-from harness.walk import run_examples, walk_every_edge
 from lychgate import StorageError
 from lychgate.delivery.errors import DeliveryLimits, DeliveryLocked, DeliveryPoisoned, Result
 from lychgate.delivery.queue import DeliveryQueue
@@ -29,6 +24,11 @@ from lychgate.delivery.results import Claim, Claimed, Enqueued, Payload
 from lychgate.delivery.segments import LOCK
 from lychgate_conformance.powercut.moment import Moment
 from lychgate_tools.simulator.faults import SimulatedFault
+from model_tests.derived.delivery.support.consumer import draw_buffer_sizes
+from model_tests.harness.disk_files import text
+from model_tests.harness.host import STORE, Host, HostFs, ShortFs
+from model_tests.harness.spec_machine import SpecMachine, action
+from model_tests.harness.walk import run_examples, walk_every_edge
 
 OFFSET_MS = 1_234_567_890_123
 HELD = {"pending": "delayed", "claimed": "leased"}

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from hypothesis.stateful import invariant
 
-from derived.delivery.support.consumer import Consumer, draw_buffer_sizes
-from harness.host import STORE, Host, HostFs, ShortFs
-from harness.spec_machine import SpecMachine, action
-from harness.walk import run_examples, walk_every_edge
 from lychgate.delivery.errors import Result
 from lychgate.delivery.queue import DeliveryQueue
 from lychgate.delivery.results import Enqueued
+from model_tests.derived.delivery.support.consumer import Consumer, draw_buffer_sizes
+from model_tests.harness.host import STORE, Host, HostFs, ShortFs
+from model_tests.harness.spec_machine import SpecMachine, action
+from model_tests.harness.walk import run_examples, walk_every_edge
 
 
 class DeliverySpace(SpecMachine):

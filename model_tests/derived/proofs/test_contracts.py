@@ -9,7 +9,7 @@ from inspect import getmembers, isfunction
 
 import pytest
 
-from derived.proofs import contracts
+from model_tests.derived.proofs import contracts
 
 CONTRACTS = [
     name

@@ -37,14 +37,21 @@ from hypothesis.stateful import (
     rule,
 )
 
-from derived.queue.support.checks import DRIFT_S
-from derived.queue.support.inputs import DAMAGE, ERRORS, REFUSED, WRITE_ONCE, Work
-from derived.queue.support.storages import LEASE_S, STORAGES
-from derived.queue.support.world import SECONDS_MAX, EnqueueOptions, Node, Settings, Trap, World
-from harness import events
-from harness.queue_history import judge
-from harness.search import reporting_statistics, run_machine
 from lychgate.queue.policy import Limits
+from model_tests.derived.queue.support.checks import DRIFT_S
+from model_tests.derived.queue.support.inputs import DAMAGE, ERRORS, REFUSED, WRITE_ONCE, Work
+from model_tests.derived.queue.support.storages import LEASE_S, STORAGES
+from model_tests.derived.queue.support.world import (
+    SECONDS_MAX,
+    EnqueueOptions,
+    Node,
+    Settings,
+    Trap,
+    World,
+)
+from model_tests.harness import events
+from model_tests.harness.queue_history import judge
+from model_tests.harness.search import reporting_statistics, run_machine
 
 NODES_MAX = 3
 QUIET_S = 3 * LEASE_S  # Without a claim for this long, no task is left that could become due.

@@ -21,10 +21,6 @@ from unittest import mock
 import pytest
 from hypothesis.stateful import invariant
 
-from derived.sql.support.wire import TROUBLES, Hook, Point, Trouble, sqlite_directory, tap
-from harness.disk_files import CODECS, text
-from harness.spec_machine import SpecMachine, State, action
-from harness.walk import run_examples, walk_every_edge
 from lychgate import DeadTask, Sql, SqlError
 from lychgate.clock import SystemClock
 from lychgate.sql import statements
@@ -34,7 +30,18 @@ from lychgate.sql.pool import Intercept
 from lychgate.sql.schema import apply
 from lychgate.store import Claim, DeadLetter, Done, GiveBack, NewTask, Outcome, Retry, Slot
 from lychgate_tools.tlc.values import mapping
-from sql.database import connect_as_application, pass_time
+from model_tests.derived.sql.support.wire import (
+    TROUBLES,
+    Hook,
+    Point,
+    Trouble,
+    sqlite_directory,
+    tap,
+)
+from model_tests.harness.disk_files import CODECS, text
+from model_tests.harness.spec_machine import SpecMachine, State, action
+from model_tests.harness.walk import run_examples, walk_every_edge
+from model_tests.sql.database import connect_as_application, pass_time
 
 Thread = tuple[str, int]
 NO_SLOT = ("nobody", 0)

@@ -11,12 +11,12 @@ from functools import partial
 
 from hypothesis.stateful import invariant
 
-from harness.scheduler import Process, Scheduler, SystemCall
-from harness.spec_machine import SpecMachine, action
-from harness.stepping import SteppedCall
-from harness.walk import run_examples, walk_every_edge
 from lychgate import LychgateError, StorageError
 from lychgate.disk import group_commit
+from model_tests.harness.scheduler import Process, Scheduler, SystemCall
+from model_tests.harness.spec_machine import SpecMachine, action
+from model_tests.harness.stepping import SteppedCall
+from model_tests.harness.walk import run_examples, walk_every_edge
 
 
 class GroupCommit(SpecMachine):

@@ -13,9 +13,9 @@ from itertools import combinations
 import pytest
 from hypothesis.stateful import invariant
 
-from derived.wal.support.system import FIRST_CALL, Members, System
-from harness.spec_machine import SpecMachine, action
-from harness.walk import run_examples, walk_every_edge
+from model_tests.derived.wal.support.system import FIRST_CALL, Members, System
+from model_tests.harness.spec_machine import SpecMachine, action
+from model_tests.harness.walk import run_examples, walk_every_edge
 
 
 class Wal(SpecMachine):

@@ -3,7 +3,7 @@
 It has one SQLite file, and uses one connection and one transaction for each call. If the suite
 reports anything about it, the suite demands more than the capabilities promise. It does not promise
 to survive a power cut (`synchronous = OFF`). Most mutants are this backend with one bug
-(`conformance/mutants/control.txt`).
+(`conformance/lychgate_selftest/control.txt`).
 """
 
 from __future__ import annotations

@@ -5,8 +5,8 @@
 
 A new record is appended and fsynced. Any other change writes a temporary file and renames it. After
 a change has failed, the file is rewritten before the next change, because data that a failed fsync
-leaves in the cache may never reach the disk. `conformance/mutants/durable.txt` has the mutants of
-this store.
+leaves in the cache may never reach the disk. `conformance/lychgate_selftest/durable.txt` has the
+mutants of this store.
 """
 
 from __future__ import annotations

@@ -11,13 +11,13 @@ import os
 import sys
 from typing import Any
 
-from derived.dead_letter.support.steps import Program
-from harness.disk_files import PREFIX
-from harness.scheduler import Process, Scheduler
-from harness.stepping import SteppingFs
 from lychgate import DeadTasksLockTimeout, Disk
 from lychgate.core import handoff, lock
 from lychgate.disk.os_fs import OsFs
+from model_tests.derived.dead_letter.support.steps import Program
+from model_tests.harness.disk_files import PREFIX
+from model_tests.harness.scheduler import Process, Scheduler
+from model_tests.harness.stepping import SteppingFs
 
 
 def main(directory: str) -> None:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from unittest.mock import patch
 
-from harness.spec_machine import SpecMachine
 from lychgate.delivery import compaction, segments, state
 from lychgate.delivery.errors import Result
 from lychgate.delivery.queue import DeliveryQueue
+from model_tests.harness.spec_machine import SpecMachine
 
 
 class Consumer:

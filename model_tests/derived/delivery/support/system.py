@@ -13,15 +13,15 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping
 
-from derived.delivery.support.consumer import Consumer
-from harness.host import STORE, Host
-from harness.scheduler import SystemCall
-from harness.spec_machine import SpecMachine
-from harness.stepping import SteppedCall
 from lychgate.core.fs import OpenMode
 from lychgate.delivery import format as fmt
 from lychgate.delivery.queue import DeliveryQueue
 from lychgate.delivery.segments import LOCK, parse_segment_name, segment_name
+from model_tests.derived.delivery.support.consumer import Consumer
+from model_tests.harness.host import STORE, Host
+from model_tests.harness.scheduler import SystemCall
+from model_tests.harness.spec_machine import SpecMachine
+from model_tests.harness.stepping import SteppedCall
 
 BACK_BYTES = 8
 _STATES = {fmt.State.PENDING: "pending", fmt.State.CLAIMED: "claimed"}

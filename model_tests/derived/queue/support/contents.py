@@ -11,9 +11,9 @@ import math
 from collections import Counter
 from collections.abc import Callable, Sequence
 
-from derived.queue.support.inputs import ROUNDING_S
-from derived.queue.support.session import WorldView
 from lychgate.store import Claim, DeadLetter, Done, GiveBack, NewTask, Outcome, Retry
+from model_tests.derived.queue.support.inputs import ROUNDING_S
+from model_tests.derived.queue.support.session import WorldView
 
 
 class Contents:

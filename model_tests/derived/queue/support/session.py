@@ -11,13 +11,13 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, Protocol
 
-from derived.queue.support.inputs import ROUNDING_S, Work
-from derived.queue.support.storages import Storage, Surroundings
-from harness.scheduler import Process
-from harness.threads import ThreadLife
 from lychgate.queue.policy import Limits
 from lychgate.queue.worker import Phase
 from lychgate.store import Claim
+from model_tests.derived.queue.support.inputs import ROUNDING_S, Work
+from model_tests.derived.queue.support.storages import Storage, Surroundings
+from model_tests.harness.scheduler import Process
+from model_tests.harness.threads import ThreadLife
 
 
 class Lease(NamedTuple):

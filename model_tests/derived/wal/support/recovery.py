@@ -11,12 +11,12 @@ from collections.abc import Collection, Mapping
 from contextlib import closing, suppress
 from random import Random
 
-from harness.disk_files import PREFIX, log_entry, valid_bodies
-from harness.host import STORE, Host, HostProcess
 from lychgate import Disk, StorageError
 from lychgate.backend import PendingTask
 from lychgate.records import Codec
 from lychgate_tools.simulator.faults import SimulatedFault
+from model_tests.harness.disk_files import PREFIX, log_entry, valid_bodies
+from model_tests.harness.host import STORE, Host, HostProcess
 
 
 def check_recovery(

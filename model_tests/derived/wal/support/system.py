@@ -13,12 +13,6 @@ from random import Random
 from typing import Any, NamedTuple
 from unittest.mock import patch
 
-from derived.wal.support.recovery import check_recovery
-from harness.disk_files import CODECS, LOG, PREFIX, line_of, log_entry, task_of, text, waiting_tasks
-from harness.host import CUTS_MAX, STORE, Host, ShortFs
-from harness.scheduler import SystemCall
-from harness.spec_machine import SpecMachine
-from harness.stepping import SteppedCall
 from lychgate import Disk, StorageError
 from lychgate.backend import PendingTask
 from lychgate.core import lines, wal
@@ -29,6 +23,21 @@ from lychgate_conformance.powercut.micro_ops import Node
 from lychgate_conformance.powercut.moment import Moment
 from lychgate_tools.simulator.faults import SimulatedFault
 from lychgate_tools.simulator.fs import SimFs
+from model_tests.derived.wal.support.recovery import check_recovery
+from model_tests.harness.disk_files import (
+    CODECS,
+    LOG,
+    PREFIX,
+    line_of,
+    log_entry,
+    task_of,
+    text,
+    waiting_tasks,
+)
+from model_tests.harness.host import CUTS_MAX, STORE, Host, ShortFs
+from model_tests.harness.scheduler import SystemCall
+from model_tests.harness.spec_machine import SpecMachine
+from model_tests.harness.stepping import SteppedCall
 
 FOREIGN_FILE = f"{LOG}notes"
 NEVER_CREATED = f"{LOG}20000101-1-{'0' * 16}"

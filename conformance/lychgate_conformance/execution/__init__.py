@@ -1,0 +1,1 @@
+"""The run of one scenario in real processes, with its faults."""

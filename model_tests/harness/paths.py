@@ -1,0 +1,5 @@
+"""Places in the checkout."""
+
+from pathlib import Path
+
+EXAMPLES = Path(__file__).parents[2] / "conformance" / "examples"

@@ -1,0 +1,155 @@
+"""The results of TLC and Hypothesis that the chapters show, cached in `evidence.json`.
+
+TLC computes the states of each story, in the correct design and in each broken one. The file keeps
+a digest of TLC's input next to each result, so a test can tell without Java whether the
+specification has changed since. Hypothesis finds and shrinks a failure for some broken cores.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from lychgate_dev import harness
+from lychgate_dev.chapters.chapter import Chapter, Switch, chapters, switches
+from lychgate_tools.tlc import cfg, toolchain
+from lychgate_tools.tlc.runner import Runner, TlcTask
+from lychgate_tools.tlc.spec_dir import own_spec
+from lychgate_tools.tlc.spec_text import without_comments
+from lychgate_tools.tlc.values import parse, render
+from lychgate_tools.traces.from_dead_letter import Behaviour
+from lychgate_tools.ui import ExitCode, UserError
+
+FILE = Path(__file__).with_name("evidence.json")
+Entry = dict[str, Any]
+
+_STORY = r"""---- MODULE Story ----
+EXTENDS DeadLetterBroken
+VARIABLE told  \* the number of the story's actions that are over
+A == <<"A", 1>>
+B == <<"B", 1>>
+Onward == told' = told + 1
+Skip == UNCHANGED vars /\ Onward
+Until(p, goal) == IF (goal = "done" \/ Has(p, goal)) /\ ~At(p, goal) /\ ENABLED Step(p)
+                  THEN Step(p) /\ UNCHANGED told ELSE Skip
+Go == {steps}
+Story == Init /\ told = 0 /\ [][Go]_<<vars, told>> /\ WF_<<vars, told>>(Go)
+Unfinished == told < {count}
+====
+"""
+_STORY_CONFIG = """SPECIFICATION Story
+CONSTANTS Workers = {"A", "B"}  Threads = {1}  Tasks = {"x", "y", "z"}
+"""
+
+
+def load() -> dict[str, Entry]:
+    """Return the entries of all chapters, models and switches, by their names."""
+    entries: dict[str, Entry] = json.loads(FILE.read_text("utf-8")) if FILE.exists() else {}
+    return entries
+
+
+def save(entries: dict[str, Entry]) -> None:
+    FILE.write_text(json.dumps(entries, indent=1, sort_keys=True) + "\n", encoding="utf-8")
+
+
+def machine_switches() -> dict[str, Switch]:
+    """Return the switches that show a failure of the Hypothesis machine."""
+    return {name: switch for name, switch in switches().items() if switch.machine_model}
+
+
+def outdated(entries: dict[str, Entry]) -> dict[str, Callable[[], Entry]]:
+    """Return a function for each entry that is missing or out of date, which records it anew."""
+    stale: dict[str, Callable[[], Entry]] = {}
+    for name, task in tlc_tasks().items():
+        if entries.get(name, {}).get("digest") != _digest(task):
+            stale[name] = partial(run_tlc, task)
+    examples = [
+        (switch.mutant.name, switch.machine_model, entries.get(name, {}).get("steps", []))
+        for name, switch in machine_switches().items()
+    ]
+    errors = harness.ask("replay", examples=examples)
+    for name, (bug, model, _), error in zip(machine_switches(), examples, errors, strict=True):
+        if error != entries.get(name, {}).get("error"):
+            stale[name] = partial(harness.ask, "shrink", bug=bug, model=model)
+    return stale
+
+
+# TLC.
+
+
+def tlc_tasks() -> dict[str, TlcTask]:
+    """Return the input of TLC for each story, each switch, and each model that a chapter shows."""
+    tasks = {}
+    for chapter in chapters():
+        tasks[chapter.name] = story(chapter)
+        tasks |= {switch.model: story(chapter, switch) for switch in chapter.switches}
+        for model in map(own_spec().model, chapter.counterexamples):
+            tasks[model.name] = TlcTask(model.modules(), model.module, model.config)
+    return tasks
+
+
+def story(chapter: Chapter, switch: Switch | None = None) -> TlcTask:
+    """Return a model whose only behaviour is the example run of a chapter, its *story*.
+
+    An action of a story is TLA+, in which A and B are callers. "A until Write" lets A take steps
+    until Write is its next one or it must wait, and "A until done" lets it finish its call.
+
+    The correct design must take every action, and TLC reports the end as a violation. The design
+    of a `switch` skips the actions that it cannot take, and must violate the property of its model.
+    """
+    steps = []
+    for number, action in enumerate(chapter.actions):
+        caller, until, goal = action.partition(" until ")
+        step = f'Until({caller}, "{goal}")' if until else f"{action} /\\ Onward"
+        if switch and not until:
+            step = f"IF ENABLED {action} THEN {step} ELSE Skip"
+        steps.append(f"(told = {number} /\\ {step})")
+    checks = "INVARIANT Unfinished"
+    if switch:
+        config = cfg.parse(own_spec().model(switch.model).config)
+        keyword = "PROPERTY" if config.properties else "INVARIANT"
+        checks = f"{' <- '.join(switch.replacement)}\n{keyword} {' '.join(config.checked)}"
+    modules = own_spec().model("DeadLetterBrokenOriginal").modules()
+    modules["Story"] = _STORY.format(steps="\n  \\/ ".join(steps), count=len(chapter.actions))
+    return TlcTask(modules, "Story", _STORY_CONFIG + checks, deadlock=False)
+
+
+def _digest(task: TlcTask) -> str:
+    """Return a digest of what TLC reads. Comments do not count, but indentation has a meaning."""
+    text = without_comments("\n".join([*task.modules.values(), task.config]))
+    lines = [line.rstrip() for line in text.splitlines() if line.strip()]
+    return hashlib.sha256("\n".join(lines).encode()).hexdigest()[:16]
+
+
+def run_tlc(task: TlcTask) -> Entry:
+    """Run TLC. Each state of the entry has its action, and only the variables that have changed."""
+    with Runner(toolchain.find()) as runner:
+        verdict = runner.run(task).verdict
+    if verdict.outcome != "violates":
+        raise UserError(
+            f"TLC could not follow {task.root} to its end: {verdict.summary} {verdict.detail}. "
+            "Correct the chapter's steps in tools/lychgate_dev/chapters/text.",
+            ExitCode.FAILED,
+        )
+    states: list[dict[str, str]] = []
+    before: dict[str, Any] = {}
+    for state in verdict.trace:
+        changed = {
+            name: render(value) for name, value in state.values.items() if before.get(name) != value
+        }
+        states.append({"action": state.action, **changed})
+        before = state.values
+    return {"digest": _digest(task), "violated": verdict.violated, "states": states}
+
+
+def behaviour(entry: Entry) -> Behaviour:
+    """Rebuild the full states of a TLC trace from an entry, which stores only their changes."""
+    states: list[dict[str, Any]] = [{}]
+    for changes in entry["states"]:
+        values = {name: parse(text) for name, text in changes.items() if name != "action"}
+        states.append(states[-1] | values)
+    return Behaviour(states[1:], [state["action"] for state in entry["states"][1:]])

@@ -1,0 +1,46 @@
+"""`./dev NAME` runs one of the maintainers' tools. Add a tool by adding one line below."""
+
+from __future__ import annotations
+
+import sys
+
+from lychgate_tools.command_line import Program, Subcommand
+
+DEV = Program(
+    name="./dev",
+    package="lychgate_dev",
+    description="These tools are for maintainers of lychgate. They work only in a clone.",
+    example="./dev walk DeadLetterAlone",
+    groups={
+        "check the engine against the specification": {
+            "run": Subcommand("main_job.command", "do what ./run does"),
+            "walk": Subcommand("walk", "test the engine along TLC's state graphs"),
+            "mutants": Subcommand("mutants", "check that the suite catches deliberate bugs"),
+        },
+        "measure": {
+            "bench": Subcommand(
+                "bench.command", "compare the engine's speed with bare calls and other queues"
+            ),
+            "litmus": Subcommand(
+                "real_disks.command", "compare real file systems with our file-system models"
+            ),
+            "crash-results": Subcommand(
+                "crash.results", "repeat the runs of docs/reference/crash-results.md"
+            ),
+            "results": Subcommand(
+                "results.command", "test other stores, and write docs/reference/results.md"
+            ),
+        },
+        "generate pages": {
+            "site": Subcommand("site.command", "build a searchable web site from the pages"),
+            "chapters": Subcommand(
+                "chapters.command", "write the chapters of docs/explanation/how-it-works"
+            ),
+        },
+    },
+)
+
+main = DEV.main
+
+if __name__ == "__main__":
+    sys.exit(main())

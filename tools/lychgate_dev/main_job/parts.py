@@ -1,0 +1,109 @@
+"""The commands that `./run` and `./run --all` consist of."""
+
+from __future__ import annotations
+
+import shlex
+import sys
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from lychgate_dev.verdicts.protocols import MODELS, SCENARIOS
+
+CHECKOUT = Path(__file__).parents[3]
+
+
+@dataclass(frozen=True)
+class Part:
+    """One command of the run."""
+
+    name: str
+    """The label of its row in the output."""
+    command: tuple[str, ...]
+    report: str
+    """The name of the file that takes its standard output."""
+    usual_s: float
+    """Its duration on two idle cores, from which the time left is estimated."""
+    may_be_partial: bool = False
+    """Whether it passes even if this machine cannot inject some faults."""
+
+    @property
+    def key(self) -> str:
+        """The word by which `--part` selects it."""
+        return Path(self.report).stem
+
+    @property
+    def log(self) -> str:
+        """The name of the file that takes its standard error."""
+        return f"{self.key}.log"
+
+    @property
+    def prints_json(self) -> bool:
+        return self.report.endswith(".json")
+
+
+# Without --spec, the command would prefer a specification in the user's current directory.
+_CHECK = ("lychgate", "check", "--spec", str(CHECKOUT / "spec"))
+_HYPOTHESIS = Part(
+    "Hypothesis",
+    ("./dev", "walk", "DeadLetterAlone", "--sample", "DeadLetterThreads", "--examples", "100"),
+    "machine.json",
+    usual_s=25,
+)
+_WHOLE_SUITE_S = {"disk": 90, "delivery": 170, "sqlite": 390, "postgres": 220, "mariadb": 150}
+
+
+def main_parts(directory: Path | None) -> list[Part]:
+    """Return the parts of a plain run, which checks only what the five protocols need."""
+    check = (*_CHECK, "--no-coverage", *MODELS)
+    conform = (*_conform("disk", directory), "--scenario", ",".join(SCENARIOS))
+    return [
+        Part("TLC", check, "check.json", usual_s=15),
+        _HYPOTHESIS,
+        Part("conformance", conform, "disk.json", usual_s=20, may_be_partial=True),
+    ]
+
+
+def all_parts(directory: Path | None) -> list[Part]:
+    """Return the checks of continuous integration, and then those that take too long for it."""
+    # The tests try every deliberate bug, so `./dev mutants` needs no part of its own.
+    parts = [
+        Part("tests", ("./test", "--all"), "tests.txt", usual_s=1500),
+        Part("TLC", _CHECK, "check.json", usual_s=230),
+        _HYPOTHESIS,
+    ]
+    for backend, usual_s in _WHOLE_SUITE_S.items():
+        parts.append(Part(backend, _conform(backend, directory), f"{backend}.json", usual_s))
+    parts += [
+        Part("two workers", ("./dev", "walk", "DeadLetter"), "two-workers.json", usual_s=450),
+        Part("TLC (large)", (*_CHECK, "--large"), "large.json", usual_s=360),
+    ]
+    return parts
+
+
+def _conform(backend: str, directory: Path | None) -> tuple[str, ...]:
+    """Return the command that tests a backend, with its files in `directory` or in memory."""
+    command = ("lychgate", "conform", backend)
+    if directory is None:
+        return command
+    return (*command, "--path", str(directory / backend))
+
+
+def as_typed(command: Sequence[str]) -> str:
+    """Return a command line that works in the user's shell, where no environment is activated."""
+    program, *arguments = command
+    if program == "lychgate":
+        path = short_path(Path(sys.executable).with_name("lychgate"))
+    else:
+        path = short_path(CHECKOUT / program)
+
+    if "/" not in path:  # The shell would search for a bare name on PATH.
+        path = f"./{path}"
+    return shlex.join([path, *arguments])
+
+
+def short_path(path: Path) -> str:
+    """Return a path relative to the current directory, if it lies below it."""
+    if path.is_relative_to(Path.cwd()):
+        return str(path.relative_to(Path.cwd()))
+    return str(path)

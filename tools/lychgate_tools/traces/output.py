@@ -1,0 +1,41 @@
+"""Output of a page to a file, and of text to a terminal that may know only ASCII."""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+
+from lychgate_tools.traces import draw
+from lychgate_tools.traces.trace import Trace
+from lychgate_tools.ui import UserError, colour, width
+
+_WIDTH_MAX = 100
+_ASCII = str.maketrans({"→": "->", "✓": "ok", "✗": "X", "…": "...", "⚡": "!"})
+
+
+def write(trace: Trace, path: Path) -> None:
+    """Write a trace as one HTML file. Raise `UserError` if that fails."""
+    write_html(draw.page(trace), path)
+
+
+def write_html(html: str, path: Path) -> None:
+    try:
+        path.write_text(html, encoding="utf-8")
+    except OSError as error:
+        raise UserError(f"cannot write {path} ({error.strerror}): name another file") from error
+
+
+def columns() -> int:
+    """Return the width to which text is wrapped."""
+    return min(width(), _WIDTH_MAX)
+
+
+def say(text: str) -> None:
+    """Print lines. One that begins with a tick or a cross is coloured."""
+    for line in text.split("\n"):
+        tone = {"✗": "bad", "✓": "good"}.get(line.lstrip()[:1])
+        try:
+            line.encode(sys.stdout.encoding or "ascii")
+        except UnicodeEncodeError:
+            line = line.translate(_ASCII).encode("ascii", "backslashreplace").decode("ascii")
+        print(colour(line, tone) if tone else line)
