@@ -9,7 +9,7 @@ import pytest
 
 from lychgate_conformance import Options, Target, run
 from lychgate_conformance.report.text import as_text
-from model_tests.conformance.languages import LANGUAGES, adapter
+from model_tests.harness.languages import LANGUAGES, adapter
 from model_tests.harness.needs import needs_strace
 from model_tests.harness.paths import EXAMPLES
 

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import re
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
 from lychgate_dev.cli import main as dev
 from lychgate_dev.crash import results
 from model_tests.harness.needs import needs_strace
+from model_tests.harness.paths import ROOT
 
 pytestmark = pytest.mark.slow
 
-PAGE = Path(__file__).parents[2] / "docs/reference/crash-results.md"
+PAGE = ROOT / "docs/reference/crash-results.md"
 
 
 def test_the_page_and_the_script_have_the_same_programs() -> None:

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from pathlib import Path
 from typing import NamedTuple
 
 import pytest
@@ -20,8 +19,9 @@ from lychgate_conformance.search.finding import Finding, Kind
 from lychgate_conformance.search.plan import sweeps
 from lychgate_conformance.suite import opened
 from model_tests.harness.needs import needs_strace
+from model_tests.harness.paths import ROOT
 
-GUIDE = Path(__file__).parents[2] / "docs/how-to/backends.md"
+GUIDE = ROOT / "docs/how-to/backends.md"
 
 
 class Promise(NamedTuple):

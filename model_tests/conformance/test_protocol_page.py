@@ -16,9 +16,10 @@ from lychgate_conformance import Options, Target, run
 from lychgate_conformance.adapter.schema import load
 from lychgate_conformance.contract.capabilities import Capabilities
 from lychgate_conformance.report.text import as_text
-from model_tests.conformance.languages import STORE, python_adapter
+from model_tests.harness.languages import STORE, python_adapter
+from model_tests.harness.paths import ROOT
 
-PAGE = Path(__file__).parents[2] / "docs/reference/protocol.md"
+PAGE = ROOT / "docs/reference/protocol.md"
 TEXT = PAGE.read_text(encoding="utf-8")
 TALKS = re.findall(r"^```protocol\n(.*?)^```$", TEXT, re.MULTILINE | re.DOTALL)
 QUEUE = "examples.sqlite_queue:SqliteQueue"

@@ -10,23 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from model_tests.conformance.languages import python_adapter
-
-
-def run_pytest(where: Path, *words: str) -> subprocess.CompletedProcess[str]:
-    """Run pytest in a separate directory, with only this plugin and xdist."""
-    plugins = ["-p", "lychgate_conformance.plugin", "-p", "xdist.plugin", "-p", "no:cacheprovider"]
-    return subprocess.run(
-        [sys.executable, "-m", "pytest", "-W", "error", *plugins, *words],
-        cwd=where,
-        env={
-            **os.environ,
-            "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
-            "PYTHONPATH": os.pathsep.join(sys.path),
-        },
-        capture_output=True,
-        text=True,
-    )
+from model_tests.conformance.inner_pytest import run_pytest
+from model_tests.harness.languages import python_adapter
 
 
 @pytest.fixture

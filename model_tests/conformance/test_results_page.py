@@ -11,11 +11,12 @@ import pytest
 from lychgate_dev.cli import main as dev
 from lychgate_dev.results import page
 from lychgate_dev.results.stores import KINDS, Bug, Measured, Outcome
-from model_tests.tools.programs import parse
+from model_tests.harness.paths import ROOT
+from model_tests.harness.programs import parse
 
 pytestmark = pytest.mark.slow
 
-PAGE = Path(__file__).parents[2] / "docs/reference/results.md"
+PAGE = ROOT / "docs/reference/results.md"
 PASSED = Outcome("passed", "", runs=7)
 LOST = Outcome("failed", "", bug=Bug("lost", "the task 'a' is lost", ""))
 

@@ -15,9 +15,9 @@ import pytest
 
 from examples.third_party import servers
 from lychgate_tools.cli import main
-from model_tests.conformance.languages import survivors
-from model_tests.conformance.test_pytest_plugin import run_pytest
+from model_tests.conformance.inner_pytest import run_pytest
 from model_tests.harness.needs import needs_proc, needs_strace
+from model_tests.harness.processes import survivors
 
 LISTENS = """
 import os, signal, socket, sys, time

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from model_tests.conformance.languages import STORE, python_adapter
+from model_tests.harness.languages import STORE, python_adapter
 
 LACKING = {
     "os": "waitid waitid_result WNOWAIT P_PID P_PIDFD CLD_EXITED sched_getaffinity pidfd_open "

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from lychgate_conformance.mutants import Mutant, catalogue, planted
-from model_tests.derived.queue.test_queue import quiet, search  # noqa: F401
-from model_tests.derived.queue.test_queue_calls import fail_each_step
-from model_tests.derived.queue.test_queue_stories import sweep
+from model_tests.derived.queue.failing_calls import fail_each_step
+from model_tests.derived.queue.machine import quiet, search  # noqa: F401
+from model_tests.derived.queue.stories import sweep
 from model_tests.harness.machines import machine_of
 from model_tests.harness.queue_history import Rejected
 from model_tests.harness.walk import Difference, walk_every_edge

@@ -29,9 +29,9 @@ from lychgate import Disk, Queue, Registry
 from lychgate.backend import Backend
 from lychgate_tools.sql_server import PostgresServer
 from model_tests.harness.needs import needs_injector, needs_strace
-from model_tests.tools.programs import PROGRAMS, executable, parse
+from model_tests.harness.paths import ROOT
+from model_tests.harness.programs import PROGRAMS, executable, parse
 
-ROOT = Path(__file__).parents[2]
 PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", ROOT / "docs/README.md"]
 PAGES += sorted(ROOT.glob("docs/*/*.md"))
 CHAPTERS = sorted(ROOT.glob("docs/explanation/how-it-works/*.md"))  # Their blocks are excerpts.

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from lychgate_tools.tlc import java, toolchain
+from model_tests.harness.paths import ROOT
 
-ROOT = Path(__file__).resolve().parents[2]
 PAGE = (ROOT / "spec" / "file-system" / "README.md").read_text("utf-8")
 (EXAMPLE,) = re.findall(r"(?s)```tla\n(.*?)```", PAGE)
 (CONFIGURATION,) = re.findall(r"`(INIT .*?)`", PAGE)

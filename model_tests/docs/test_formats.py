@@ -20,8 +20,9 @@ from lychgate.disk.format import (
     wal_remove_line,
 )
 from lychgate.records import ERROR_TEXT_MAX, JSON, Undecodable
+from model_tests.harness.paths import ROOT
 
-PAGE = (Path(__file__).parents[2] / "docs/reference/formats.md").read_text(encoding="utf-8")
+PAGE = (ROOT / "docs/reference/formats.md").read_text(encoding="utf-8")
 
 
 def examples(kind: str) -> list[str]:

@@ -20,9 +20,8 @@ from lychgate_dev.site.links import broken
 from lychgate_dev.site.sources import API_ENTRY
 from lychgate_tools.traces.figure import describe
 from lychgate_tools.ui import ExitCode
-from model_tests.conformance.browser import Browser
-
-ROOT = Path(__file__).parents[2]
+from model_tests.harness.browser import Browser
+from model_tests.harness.paths import ROOT
 
 
 def test_the_pages_say_nothing_that_html_takes_for_a_tag() -> None:

@@ -16,8 +16,8 @@ import pytest
 from lychgate_tools.tlc import cfg, java, toolchain
 from lychgate_tools.tlc.spec_dir import Spec
 from lychgate_tools.tlc.spec_text import Source, imports, without_comments
+from model_tests.harness.paths import ROOT
 
-ROOT = Path(__file__).resolve().parents[2]
 SPEC = Spec(ROOT / "spec")
 MODELS = SPEC.models()
 FOLDERS = sorted({model.path.parent for model in MODELS})

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
 from lychgate_tools.tlc import sany, toolchain
 from lychgate_tools.tlc.spec_dir import Spec
+from model_tests.harness.paths import ROOT
 
-ROOT = Path(__file__).resolve().parents[2]
 MODULES = Spec(ROOT / "spec").modules()
 
 

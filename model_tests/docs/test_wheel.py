@@ -11,8 +11,7 @@ from pathlib import Path
 import pytest
 
 from lychgate_tools.tlc.spec_dir import Spec
-
-ROOT = Path(__file__).resolve().parents[2]
+from model_tests.harness.paths import ROOT
 
 
 @pytest.fixture(scope="module")

@@ -27,8 +27,9 @@ from lychgate.delivery.format import (
 )
 from lychgate.disk.os_fs import OsFs
 from model_tests.engine.faults import HeldFs
+from model_tests.harness.paths import ROOT
 
-FORMATS = (Path(__file__).parents[2] / "docs/reference/formats.md").read_text(encoding="utf-8")
+FORMATS = (ROOT / "docs/reference/formats.md").read_text(encoding="utf-8")
 
 
 def test_life_on_real_files(tmp_path: Path) -> None:

@@ -1,4 +1,16 @@
-"""The harness for model-based testing of the engine. The machines in `derived/` are built on it.
+"""What the folders of tests share.
+
+Any test may use these helpers:
+
+    paths          names places in the checkout.
+    needs          skips a test where the system lacks strace, /proc or the fault injector.
+    programs       runs or parses a command of `lychgate` or `./dev`.
+    processes      finds the processes that a command has left behind.
+    languages      builds the command lines of the example adapters.
+    database       reads and changes the tables of `Sql` behind its back.
+    browser        drives a headless Chromium.
+
+The machines in `derived/` are built on the harness for model-based testing:
 
     graph          reads the state graph of a model from TLC.
     spec_machine   is the base of a machine that has one rule for each action of a TLA+ module.

@@ -1,5 +1,6 @@
-"""Places in the checkout."""
+"""The places in the checkout from which tests read pages, scripts and examples."""
 
 from pathlib import Path
 
-EXAMPLES = Path(__file__).parents[2] / "conformance" / "examples"
+ROOT = Path(__file__).resolve().parents[2]
+EXAMPLES = ROOT / "conformance" / "examples"

@@ -16,7 +16,7 @@ from typing import Any
 
 from lychgate import Sql
 from lychgate.sql import backend
-from model_tests.sql.database import ask, do, interrupt_all
+from model_tests.harness.database import ask, do, interrupt_all
 
 COUNTED = ("begin", "rows", "change", "change_each", "commit")
 

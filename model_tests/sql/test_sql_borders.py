@@ -19,7 +19,7 @@ from lychgate.store import Slot
 from lychgate_tools.cli import main
 from lychgate_tools.sql_server import SqlServer
 from model_tests.engine.queue_apps import JOB, PATIENCE_S
-from model_tests.sql.database import ask, do
+from model_tests.harness.database import ask, do
 
 TASKS = Registry()
 ANY_TYPE = ["CAST(x'ff' AS text)", "x'ff'", "''", "'12 monkeys'", "1.5"]

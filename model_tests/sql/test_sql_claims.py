@@ -1,6 +1,6 @@
 """Test the claims of callers that use the seven methods without a queue (Q4, Q5, Q6, Q7, U7).
 
-derived/sql/test_sql_store.py checks the underlying statements against Sql.tla.
+derived/sql/machine.py checks the underlying statements against Sql.tla.
 """
 
 from __future__ import annotations
@@ -16,8 +16,8 @@ from itertools import count
 import pytest
 
 from lychgate import ClaimLost, Sql, SqlError
+from model_tests.harness.database import ENDS, ask, do, interrupt_all, lose_answer, owners
 from model_tests.sql.conftest import MakeSql
-from model_tests.sql.database import ENDS, ask, do, interrupt_all, lose_answer, owners
 
 STEPS = {"finish": "remove_task", "retry": "add_task", "dead_letter": "add_dead_task"}
 

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from lychgate import ClosedError, ConfigError, Refused, Sql, Undecodable, configure
+from model_tests.harness.database import ask
 from model_tests.sql.conftest import MakeSql
-from model_tests.sql.database import ask
 
 IDS = ["plain", "a:b%", "nul\0nul", "line\nline", "lone\ud800", "ünï", "\\", '"', "𝄞", "x" * 255]
 

@@ -8,8 +8,8 @@ import pytest
 
 from lychgate import Sql, Undecodable
 from lychgate_tools.cli import main
+from model_tests.harness.database import do
 from model_tests.sql.conftest import MakeSql
-from model_tests.sql.database import do
 from model_tests.tools.dead_stores import job
 
 

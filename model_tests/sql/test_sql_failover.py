@@ -15,7 +15,7 @@ from lychgate.sql.driver import Connection
 from lychgate.sql.options import driver_of
 from lychgate.sql.schema import apply
 from lychgate_tools.sql_server import SqlServer
-from model_tests.sql.database import do, idle_connections
+from model_tests.harness.database import do, idle_connections
 from model_tests.sql.replicas import Primary, Standby, pgbouncer
 
 

@@ -1,4 +1,4 @@
-"""Run the machine of derived/sql/test_sql_store.py on each database server (Q5, Q6, Q12, U13)."""
+"""Run the machine of derived/sql/machine.py on each database server (Q5, Q6, Q12, U13)."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ import pytest
 from lychgate.sql.store import SqlStore
 from lychgate.store import NewTask, Receipt
 from lychgate_tools.sql_server import SqlServer
-from model_tests.derived.sql import test_sql_store as sql_machine
+from model_tests.derived.sql import machine as sql_machine
+from model_tests.harness.database import do
 from model_tests.harness.walk import run_examples, walk_every_edge
-from model_tests.sql.database import do
 
 
 @pytest.mark.slow

@@ -14,8 +14,8 @@ from lychgate.sql.options import driver_of
 from lychgate.sql.schema import apply
 from lychgate.store import Done, Slot
 from lychgate_tools.sql_server import SqlServer
+from model_tests.harness.database import owners
 from model_tests.sql.conftest import MakeSql
-from model_tests.sql.database import owners
 
 BACKLOG = 20_000
 

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from lychgate import ConfigError, Sql, configure
+from model_tests.harness.database import do
 from model_tests.sql.conftest import MakeSql
-from model_tests.sql.database import do
 
 PERIOD = 1000.0
 

@@ -9,8 +9,8 @@ import pytest
 
 from lychgate import Queue, Registry, Sql
 from lychgate.clock import SystemClock
+from model_tests.harness.database import ask, owners
 from model_tests.sql.conftest import MakeSql
-from model_tests.sql.database import ask, owners
 
 
 def _workers(url: str) -> int:

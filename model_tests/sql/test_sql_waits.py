@@ -21,7 +21,13 @@ from lychgate.sql.pool import Lane
 from lychgate.sql.schema import apply
 from lychgate.store import Done, NewTask, Slot
 from lychgate_tools.sql_server import SqlServer
-from model_tests.sql.database import connect_as_application, do, idle_connections, owners, pass_time
+from model_tests.harness.database import (
+    connect_as_application,
+    do,
+    idle_connections,
+    owners,
+    pass_time,
+)
 
 SLOT = Slot("worker", 0)
 

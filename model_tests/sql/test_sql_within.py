@@ -24,8 +24,8 @@ from lychgate.sql.options import driver_of
 from lychgate.sql.schema import apply
 from lychgate.store import NewTask
 from lychgate_tools.sql_server import SqlServer
-from model_tests.sql.database import ask, do
-from model_tests.sql.database import connect_as_application as connect
+from model_tests.harness.database import ask, do
+from model_tests.harness.database import connect_as_application as connect
 
 TASKS = Registry()
 

@@ -16,7 +16,9 @@ from contextlib import suppress
 from http.client import HTTPException
 from pathlib import Path
 
-PAGE = (Path(__file__).parents[2] / "docs/how-to/operator.md").read_text(encoding="utf-8")
+from model_tests.harness.paths import ROOT
+
+PAGE = (ROOT / "docs/how-to/operator.md").read_text(encoding="utf-8")
 RECIPES = PAGE.partition("## Web servers and workers")[2]
 FILES = {
     name: text for text, name in re.findall(r"(?s)```(?:python|ini)\n(# ([\w./-]+).*?)```", RECIPES)

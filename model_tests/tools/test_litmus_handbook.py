@@ -11,10 +11,11 @@ from lychgate_dev.real_disks import page
 from lychgate_dev.real_disks.handbook import BEGIN, END, GROUPS, PROGRAMS, portable, rewritten
 from lychgate_tools.litmus.programs import LITMUS
 from lychgate_tools.ui import ExitCode
+from model_tests.harness.paths import ROOT
 
 pytestmark = pytest.mark.slow
 
-DOCS = Path(__file__).parents[2] / "docs"
+DOCS = ROOT / "docs"
 MEASURED = page.read(DOCS / "reference/litmus.md")
 
 

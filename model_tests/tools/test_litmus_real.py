@@ -21,7 +21,7 @@ from lychgate_dev.real_disks.filesystems import FILE_SYSTEMS, FileSystem
 from lychgate_dev.real_disks.judge import Judge
 from lychgate_tools.litmus.programs import LITMUS
 from lychgate_tools.ui import ExitCode
-from model_tests.conformance.languages import children_of, fields_of_stat
+from model_tests.harness.processes import children_of, fields_of_stat
 
 pytestmark = pytest.mark.slow
 

@@ -20,8 +20,9 @@ from lychgate_dev.main_job.outcomes import Outcome, summarise
 from lychgate_dev.main_job.parts import Part, all_parts, as_typed, main_parts
 from lychgate_dev.main_job.result import Result
 from lychgate_tools.ui import ExitCode, Status
-from model_tests.conformance.languages import survivors
-from model_tests.tools.programs import main, parse
+from model_tests.harness.paths import ROOT
+from model_tests.harness.processes import survivors
+from model_tests.harness.programs import main, parse
 
 pytestmark = pytest.mark.slow
 
@@ -70,7 +71,7 @@ def test_no_part_overwrites_the_report_of_another() -> None:
 def test_a_suggested_command_needs_no_activated_environment(
     program: str, inside: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.chdir(Path(__file__).parents[2] if inside else tmp_path)
+    monkeypatch.chdir(ROOT if inside else tmp_path)
     path, *words = shlex.split(as_typed([program, "a b"]))
     assert "/" in path and os.access(path, os.X_OK) and words == ["a b"]
 

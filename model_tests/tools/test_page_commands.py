@@ -12,7 +12,7 @@ import pytest
 
 from lychgate_tools.lessons.lesson import LESSONS
 from lychgate_tools.ui import ExitCode
-from model_tests.tools.programs import main
+from model_tests.harness.programs import main
 
 LESSON = "no-fsync-dir"
 

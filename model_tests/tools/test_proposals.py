@@ -11,10 +11,11 @@ import pytest
 
 from lychgate_tools.cli import main
 from lychgate_tools.ui import ExitCode
+from model_tests.harness.paths import ROOT
 
 pytestmark = pytest.mark.slow
 
-SPEC = Path(__file__).resolve().parents[2] / "spec"
+SPEC = ROOT / "spec"
 Capture = pytest.CaptureFixture[str]
 
 PANIC = r"""

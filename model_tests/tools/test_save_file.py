@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from lychgate_dev.site.save_file import DAMAGED_BIT, EMPTY_BIT, NEW_BIT, OLD_BIT, outcomes, page
-from model_tests.conformance.browser import Browser
+from model_tests.harness.browser import Browser
 
 pytestmark = pytest.mark.slow
 

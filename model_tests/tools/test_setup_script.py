@@ -16,10 +16,10 @@ import pytest
 
 from lychgate_dev.cli import DEV
 from model_tests.engine import delivery_damage
+from model_tests.harness.paths import ROOT
 
 pytestmark = pytest.mark.slow
 
-ROOT = Path(__file__).resolve().parents[2]
 TOOLS = (
     "bash",
     "cat",

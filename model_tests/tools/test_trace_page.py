@@ -19,7 +19,7 @@ from lychgate_tools.traces.disk import files_of
 from lychgate_tools.traces.figure import describe, figure
 from lychgate_tools.traces.file_contents import NULS, of_cells, of_file
 from lychgate_tools.traces.trace import Difference, Excerpt, File, Piece, Step, Survivor, Trace
-from model_tests.conformance.browser import Browser
+from model_tests.harness.browser import Browser
 
 A, TORN = Piece("record", "a"), Piece("torn", "b")
 LOG = File("log", (A,), (Survivor((A,)), Survivor((TORN,), is_bad=True)), "locked by A")

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from lychgate import ClaimLost, Sql
-from model_tests.derived.sql.test_sql_store import TICK_S, SqlStore, Thread, rows_of
+from model_tests.derived.sql.machine import TICK_S, SqlStore, Thread, rows_of
 from model_tests.harness.spec_machine import action
 from model_tests.harness.walk import walk_every_edge
 
