@@ -2,4 +2,19 @@
 
 `./dev --help` lists them. They may import the three installed packages, which import nothing from
 here.
+
+    main_job/    is `./run`, which runs TLC, the Hypothesis machine and the suite
+    verdicts/    judges each protocol by their reports, and writes the verdict page
+    walk         tests the engine along TLC's state graphs
+    mutants      checks that the suite catches each deliberate bug
+    bench/       compares the engine's speed with that of other queues
+    real_disks/  compares real file systems with our file-system models
+    crash/       repeats the published runs of the crash tester
+    results/     runs the suite on the stores of other projects
+    chapters/    writes "How it works"
+    site/        builds the web site
+    cli          lists the commands
+    parallel     spreads work over processes
+
+`walk` and `chapters/` run the Hypothesis machines, so they import `model_tests.harness.jobs`.
 """

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from pathlib import Path
 
 from lychgate_tools.command_line import Program, Subcommand
 
@@ -43,4 +44,7 @@ DEV = Program(
 main = DEV.main
 
 if __name__ == "__main__":
+    # `walk` and `chapters` import `model_tests`, which the environment must not offer to everybody,
+    # because it could hide a user's folder of that name.
+    sys.path.insert(0, str(Path(__file__).parents[2]))
     sys.exit(main())

@@ -14,7 +14,6 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from lychgate_dev import harness
 from lychgate_dev.chapters.chapter import Chapter, Switch, chapters, switches
 from lychgate_tools.tlc import cfg, toolchain
 from lychgate_tools.tlc.runner import Runner, TlcTask
@@ -63,18 +62,22 @@ def machine_switches() -> dict[str, Switch]:
 
 def outdated(entries: dict[str, Entry]) -> dict[str, Callable[[], Entry]]:
     """Return a function for each entry that is missing or out of date, which records it anew."""
+    from model_tests.harness import jobs  # The site and `--help` must work without Hypothesis.
+
+    # A result of TLC stays valid as long as TLC's input is the same.
     stale: dict[str, Callable[[], Entry]] = {}
     for name, task in tlc_tasks().items():
-        if entries.get(name, {}).get("digest") != _digest(task):
+        recorded = entries.get(name, {})
+        if recorded.get("digest") != _digest(task):
             stale[name] = partial(run_tlc, task)
-    examples = [
-        (switch.mutant.name, switch.machine_model, entries.get(name, {}).get("steps", []))
-        for name, switch in machine_switches().items()
-    ]
-    errors = harness.ask("replay", examples=examples)
-    for name, (bug, model, _), error in zip(machine_switches(), examples, errors, strict=True):
-        if error != entries.get(name, {}).get("error"):
-            stale[name] = partial(harness.ask, "shrink", bug=bug, model=model)
+
+    # A result of Hypothesis stays valid as long as its steps end in the same error.
+    for name, switch in machine_switches().items():
+        recorded = entries.get(name, {})
+        bug = switch.mutant.name
+        error = jobs.replay(bug, switch.machine_model, recorded.get("steps", []))
+        if error != recorded.get("error"):
+            stale[name] = partial(jobs.shrink, bug, switch.machine_model)
     return stale
 
 

@@ -17,13 +17,12 @@ from typing import NamedTuple
 
 from lychgate_dev.results.stores import Bug, Measured, Outcome, environment
 from lychgate_tools.ui import ExitCode, UserError
-from model_tests.harness.paths import EXAMPLES
 
 RUNS = {"one": "the bug's scenario", "all": "all scenarios"}
 """The heading of the page's column for each run of a release."""
 _KIND = "calls"
 """These bugs show without any injected fault."""
-_CHECKOUT = EXAMPLES.parents[1]
+_CHECKOUT = Path(__file__).parents[3]
 
 
 class ReportedBug(NamedTuple):
