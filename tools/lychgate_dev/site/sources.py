@@ -24,7 +24,14 @@ from lychgate_tools.traces import draw
 API_ENTRY = re.compile(r"(?m)^- \[`([\w.]+)`\]\(\.\./\.\./(.*)\)$")
 """A line of docs/reference/api*.md that stands for the documentation of one name."""
 
-_PAGES = ("*.md", "docs/**/*.md", "spec/README.md", "spec/*/README.md", "model_tests/README.md")
+_PAGES = (
+    "*.md",
+    "docs/**/*.md",
+    "spec/README.md",
+    "spec/*/README.md",
+    "model_tests/README.md",
+    "conformance/examples/README.md",
+)
 _LINK = re.compile(r"\]\(([\w./-]+)(#[\w-]+)?\)")
 # GitHub cannot run the puzzle, so the checkout links to the part of the lecture that describes it.
 _LINK_TO_PUZZLE = re.compile(r"\]\([\w./-]*#can-you-save-a-file\)")
@@ -99,7 +106,7 @@ def _navigation(index: str) -> str:
     groups["Tutorials"].insert(1, "save-a-file")
     groups["Tutorials"].append("lessons")
     groups["Explanation"] = [*overview_and_chapters, "guarantees", *groups["Explanation"]]
-    groups["Reference"].append("docs/README")
+    groups["Reference"] += ["conformance/examples/README", "docs/README"]
     groups["Specification"] = ["spec/README", "spec/*/README"]
     for_maintainers = groups.pop("For maintainers")  # This group comes last.
     groups["For maintainers"] = ["CONTRIBUTING", *for_maintainers, "model_tests/README"]
