@@ -49,8 +49,11 @@ class PostgresClaims:
     def __init__(
         self, path: str, prefix: str, fsync_frequency: float, batch_size: int, stale_threshold: int
     ) -> None:
-        self.schema, self.id = schema_name(path, prefix), secrets.token_hex(12)
-        self.batch_size, self.stale_threshold = batch_size, stale_threshold
+        self.schema = schema_name(path, prefix)
+        self.id = secrets.token_hex(12)
+        self.batch_size = batch_size
+        self.stale_threshold = stale_threshold
+
         self.db = self.connect()
         with self.transaction():
             self.sql(_TABLES.format(schema=self.schema))
@@ -93,6 +96,7 @@ class PostgresClaims:
             self.sql("DELETE FROM tasks WHERE id = %s", task_id)
 
     def pending_tasks(self) -> list[tuple[str, object, float | None]]:
+        """Claim a batch of due tasks that have no owner, and return them."""
         free = f"""SELECT id, task, publish_at FROM tasks
             WHERE owner IS NULL AND coalesce(publish_at, 0) <= {_NOW}
             ORDER BY publish_at NULLS FIRST, id LIMIT %s FOR UPDATE SKIP LOCKED"""
@@ -130,6 +134,7 @@ class PostgresClaims:
         # In one transaction with the sweep, two stale workers would wait for each other's rows.
         with self.transaction():
             self.heartbeat()
+
         sweep = f"DELETE FROM workers WHERE heartbeat < {_NOW} - %s RETURNING id"
         with self.transaction():
             stale = [worker for (worker,) in self.sql(sweep, self.stale_threshold)]

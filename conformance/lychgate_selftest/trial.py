@@ -46,6 +46,8 @@ def missing_program(mutant: Mutant) -> str:
     """Say which program the trial needs and cannot use on this machine, or return ""."""
     if mutant.program and shutil.which(mutant.program) is None:
         return f"{mutant.program} is not installed"
+
+    # Power cuts need strace. A mutant without a note gets the whole suite, which includes them.
     try:
         if "suite" not in mutant.notes or catch_of(mutant).kind == "power-cut":
             need_strace()
@@ -67,6 +69,8 @@ def problem(mutant: Mutant) -> str:
             return f"its edit is broken: {finding.text}"
     if not _has_effect(report, catch.effect):
         return f"the suite must report {catch.effect}, but {_outcome(report)}"
+
+    # The finding counts only if the same scenario passes without the bug.
     return _control_problem(mutant.backend, catch.kind, catch.scenario)
 
 
@@ -78,18 +82,24 @@ def _has_effect(report: Report, effect: str) -> bool:
 
 @functools.cache
 def _control_problem(backend: str, kind: str, scenario: str) -> str:
-    report = _run(Mutant("control", "", backend), kind, scenario)
+    """Run a scenario on a backend without any bug. Say what went wrong, or return ""."""
+    without_edits = Mutant("control", bug="", backend=backend)
+    report = _run(without_edits, kind, scenario)
+
     # The correct store may make no system call where its mutant does, so "not tested" is good too.
-    is_good = not report.findings and all(
-        guarantee.verdict is not Verdict.ERROR for guarantee in report.guarantees
-    )
-    return "" if is_good else f"without the bug, {_outcome(report)}"
+    has_error = any(guarantee.verdict is Verdict.ERROR for guarantee in report.guarantees)
+    if report.findings or has_error:
+        return f"without the bug, {_outcome(report)}"
+    return ""
 
 
 def search(mutant: Mutant) -> Catch | None:
     """Return the first part of the default run that catches a mutant, if there is one."""
     findings = _run(mutant).findings
-    return next((Catch(finding.kind, finding.name, finding.effect) for finding in findings), None)
+    if not findings:
+        return None
+    first = findings[0]
+    return Catch(first.kind, first.name, first.effect)
 
 
 def _run(mutant: Mutant, kind: str = "", scenario: str = "", fail_fast: bool = True) -> Report:
@@ -101,10 +111,13 @@ def _run(mutant: Mutant, kind: str = "", scenario: str = "", fail_fast: bool = T
 
 
 def _outcome(report: Report) -> str:
-    found = [f"it reports {finding.effect}: {finding.text}" for finding in report.findings]
-    due = (guarantee for guarantee in report.guarantees if guarantee.is_due)
-    verdicts = (
-        f"{guarantee.kind} has the verdict {guarantee.verdict} {guarantee.reason}"
-        for guarantee in due
-    )
-    return "; ".join(found or verdicts)
+    """Describe the findings of a run or, if there are none, its verdicts."""
+    if report.findings:
+        found = [f"it reports {finding.effect}: {finding.text}" for finding in report.findings]
+        return "; ".join(found)
+
+    verdicts = []
+    for result in report.guarantees:
+        if result.is_due:
+            verdicts.append(f"{result.kind} has the verdict {result.verdict} {result.reason}")
+    return "; ".join(verdicts)

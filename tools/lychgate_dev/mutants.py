@@ -57,6 +57,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     """Run the suite on the chosen mutants, and fail if it misses one."""
+    # Only a search can try a mutant that has no note to say which scenario catches it.
     noted = trial.suite_mutants()
     known = noted
     if args.search:
@@ -110,12 +111,18 @@ def _print(results: list[Result], left_out: list[str]) -> None:
 def _try(name: str, searches: bool) -> Result:
     """Run the suite on a mutant: the scenario that should catch it, or all if `searches`."""
     mutant = catalogue()[name]
-    if why := trial.missing_program(mutant) or missing_server(mutant.backend):
-        return Result(name, NOT_TRIED, why)
-    if searches:
-        with server_for(mutant.backend):
-            catch = trial.search(mutant)
-        return Result(name, CAUGHT, str(catch)) if catch else Result(name, MISSED, "nothing failed")
+    missing = trial.missing_program(mutant) or missing_server(mutant.backend)
+    if missing:
+        return Result(name, NOT_TRIED, missing)
+
     with server_for(mutant.backend):
+        if searches:
+            catch = trial.search(mutant)
+            if catch is None:
+                return Result(name, MISSED, "nothing failed")
+            return Result(name, CAUGHT, str(catch))
+
         problem = trial.problem(mutant)
-    return Result(name, MISSED if problem else CAUGHT, problem or mutant.notes["suite"])
+        if problem:
+            return Result(name, MISSED, problem)
+        return Result(name, CAUGHT, mutant.notes["suite"])

@@ -23,17 +23,23 @@ def each(
     """
     assert jobs >= 1
     deadline = time.monotonic() + (math.inf if budget_s is None else budget_s)
+
+    # The generator is lazy, so it reads the clock just before the work on each name would start.
     waiting = (name for name in names if time.monotonic() <= deadline)
     if jobs == 1:
         yield from map(work, waiting)
         return
+
     spawn = multiprocessing.get_context("spawn")
     with ProcessPoolExecutor(jobs, mp_context=spawn) as pool:
         running: set[Future[R]] = set()
         while True:
-            running |= {pool.submit(work, name) for name in islice(waiting, jobs - len(running))}
+            idle_processes = jobs - len(running)
+            for name in islice(waiting, idle_processes):
+                running.add(pool.submit(work, name))
             if not running:
                 return
+
             done, running = wait(running, return_when=FIRST_COMPLETED)
             for future in done:
                 yield future.result()

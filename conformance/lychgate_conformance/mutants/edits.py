@@ -32,36 +32,60 @@ class Edit(NamedTuple):
     new: str
 
 
+class _Change(NamedTuple):
+    """The new text for `source[begin:end]`."""
+
+    begin: int
+    end: int
+    text: str
+
+
 def edited(source: str, edits: Iterable[Edit]) -> str:
     """Return the source with all edits made at once. Raise LookupError if one does not fit."""
-    changes = []
-    for edit in edits:
-        pattern = re.compile(r"\s+".join(map(re.escape, edit.old.split())))
-        matches = list(pattern.finditer(source, *_span(source, edit.definition)))
-        if len(matches) != 1:
-            where = edit.definition or edit.place
-            raise LookupError(f"{edit.old!r} occurs {len(matches)} times in {where}, and not once")
-        line = source[source.rfind("\n", 0, matches[0].start()) + 1 :]
-        margin = line[: len(line) - len(line.lstrip(" "))]
-        changes.append((*matches[0].span(), edit.new.replace("\n", f"\n{margin}")))
-    if any(earlier[1] > later[0] for earlier, later in pairwise(sorted(changes))):
+    changes = sorted(_locate(edit, source) for edit in edits)
+    if any(earlier.end > later.begin for earlier, later in pairwise(changes)):
         raise LookupError("two edits overlap")
-    for begin, end, new in sorted(changes, reverse=True):
-        source = source[:begin] + new + source[end:]
+
+    # We work backwards, so that no change moves the offsets of those still to be made.
+    for change in reversed(changes):
+        source = source[: change.begin] + change.text + source[change.end :]
     return source
+
+
+def _locate(edit: Edit, source: str) -> _Change:
+    """Find an edit's old text, with any white space. Raise LookupError unless it occurs once."""
+    words = [re.escape(word) for word in edit.old.split()]
+    pattern = re.compile(r"\s+".join(words))
+    begin, end = _span(source, edit.definition)
+    matches = list(pattern.finditer(source, begin, end))
+    if len(matches) != 1:
+        where = edit.definition or edit.place
+        raise LookupError(f"{edit.old!r} occurs {len(matches)} times in {where}, and not once")
+    [match] = matches
+
+    # The new text is indented like the line in which the old text begins.
+    line_start = source.rfind("\n", 0, match.start()) + 1
+    rest = source[line_start:]
+    margin = " " * (len(rest) - len(rest.lstrip(" ")))
+    return _Change(match.start(), match.end(), edit.new.replace("\n", f"\n{margin}"))
 
 
 def _span(source: str, definition: str) -> tuple[int, int]:
     """Return the offsets between which a function or class lies. An empty name means everything."""
     if not definition:
         return 0, len(source)
+
+    # For `LockFile.take`, descend from the module to the class, and from there to the method.
     node: Any = ast.parse(source)
     for name in definition.split("."):
         node = next((child for child in node.body if getattr(child, "name", "") == name), None)
         if node is None:
             raise LookupError(f"there is no {definition}")
+
     lines = source.split("\n")
-    return len("\n".join(lines[: node.lineno - 1])), len("\n".join(lines[: node.end_lineno]))
+    text_before = "\n".join(lines[: node.lineno - 1])
+    text_up_to_end = "\n".join(lines[: node.end_lineno])
+    return len(text_before), len(text_up_to_end)
 
 
 @contextmanager
@@ -80,22 +104,34 @@ def replaced(module: ModuleType, source: str) -> Iterator[None]:
         """Apply to a module or class each statement of `new` that is not in `old`."""
         unchanged = set(map(ast.dump, old))
         old_by_header = {_header(node): node for node in old}
-        for statement in (node for node in new if ast.dump(node) not in unchanged):
-            match statement, old_by_header.get(_header(statement)):
-                case ast.ClassDef(name=name, body=body), ast.ClassDef(body=old_body):
-                    update(vars(owner)[name], old_body, body)
-                case ((ast.FunctionDef() | ast.AsyncFunctionDef()) as definition, ast.stmt()):
-                    function = _unwrapped(vars(owner)[definition.name])
-                    undo.callback(setattr, function, "__code__", function.__code__)
-                    first_line = (*definition.decorator_list, definition)[0].lineno
-                    function.__code__ = codes[definition.name, first_line]
-                case _:
-                    for name, value in _bindings(statement, module).items():
-                        undo.enter_context(_attribute(owner, name, value))
+        for statement in new:
+            if ast.dump(statement) in unchanged:
+                continue
 
+            # If the old source has the same `class` or `def` line, only the body has changed.
+            previous = old_by_header.get(_header(statement))
+            if isinstance(statement, ast.ClassDef) and isinstance(previous, ast.ClassDef):
+                update(vars(owner)[statement.name], previous.body, statement.body)
+            elif isinstance(statement, ast.FunctionDef | ast.AsyncFunctionDef) and previous:
+                function = _unwrapped(vars(owner)[statement.name])
+                undo.callback(setattr, function, "__code__", function.__code__)
+                function.__code__ = codes[statement.name, _first_line(statement)]
+            else:
+                for name, value in _bindings(statement, module).items():
+                    undo.enter_context(_attribute(owner, name, value))
+
+    old_tree = ast.parse(inspect.getsource(module))
+    new_tree = ast.parse(source)
     with ExitStack() as undo:
-        update(module, ast.parse(inspect.getsource(module)).body, ast.parse(source).body)
+        update(module, old_tree.body, new_tree.body)
         yield
+
+
+def _first_line(function: ast.FunctionDef | ast.AsyncFunctionDef) -> int:
+    """Return the line at which a function begins, which is that of its first decorator, if any."""
+    if function.decorator_list:
+        return function.decorator_list[0].lineno
+    return function.lineno
 
 
 def _header(statement: ast.stmt) -> str:
@@ -120,8 +156,9 @@ def _unwrapped(member: Any) -> Any:
 def _bindings(statement: ast.stmt, module: ModuleType) -> dict[str, object]:
     """Execute a statement with the globals of a module, and return the names that it binds."""
     flags = __future__.annotations.compiler_flag
+    code = compile(ast.Module([statement], []), "<mutant>", "exec", flags)
     names: dict[str, object] = {}
-    exec(compile(ast.Module([statement], []), "<mutant>", "exec", flags), vars(module), names)
+    exec(code, vars(module), names)
     return {name: value for name, value in names.items() if name != "__annotations__"}
 
 

@@ -48,6 +48,7 @@ def _add_dead_task(directory: Path) -> Iterator[Call]:
 
 @contextmanager
 def _bare_append(directory: Path) -> Iterator[Call]:
+    """Yield a call that does the least that any durable log must do."""
     fd = os.open(directory / "log", _APPEND)
 
     def append() -> None:
@@ -62,6 +63,8 @@ def _bare_append(directory: Path) -> Iterator[Call]:
 
 @contextmanager
 def _bare_locked_append(directory: Path) -> Iterator[Call]:
+    """Yield a call that appends durably to a file which several processes may share."""
+
     def append() -> None:
         fd = os.open(directory / "log", _APPEND)
         fcntl.flock(fd, fcntl.LOCK_EX)
@@ -81,6 +84,7 @@ def _persist_queue(directory: Path) -> Iterator[Call]:
 
 @contextmanager
 def _litequeue(directory: Path) -> Iterator[Call]:
+    """Yield a call that puts one task into litequeue, with an fsync as in the other stores."""
     with closing(import_module("litequeue").LiteQueue(str(directory / "queue.db"))) as queue:
         queue.conn.execute("PRAGMA synchronous = FULL")
         lock = threading.Lock()  # The queue has one connection, and does not protect it itself.
@@ -102,6 +106,8 @@ def _huey(directory: Path) -> Iterator[Call]:
 def _seconds_a_call(call: Call, threads: int, count: int) -> float:
     """Spread about `count` calls over the threads, and divide the time by the number of calls."""
     calls_per_thread = max(1, count // threads)
+
+    # The clock starts once all threads are at the barrier, so their creation is not measured.
     start: list[float] = []
     ready = threading.Barrier(threads, lambda: start.append(time.perf_counter()))
 
@@ -112,7 +118,8 @@ def _seconds_a_call(call: Call, threads: int, count: int) -> float:
 
     with ThreadPoolExecutor(threads) as pool:
         list(pool.map(work, range(threads)))
-        return (time.perf_counter() - start[0]) / (calls_per_thread * threads)
+        seconds = time.perf_counter() - start[0]
+    return seconds / (calls_per_thread * threads)
 
 
 def rows(directory: Path, count: int) -> Iterator[Row]:
@@ -124,6 +131,7 @@ def rows(directory: Path, count: int) -> Iterator[Row]:
         ("add_task", _add_task, f"huey {version('huey')}", _huey),
         ("add_dead_task", _add_dead_task, "open, flock, write, fsync, close", _bare_locked_append),
     ]
+
     for what, our_store, peer, their_store in pairs:
         for threads in THREADS:
             with (
@@ -132,4 +140,4 @@ def rows(directory: Path, count: int) -> Iterator[Row]:
             ):
                 ours = partial(_seconds_a_call, our_call, threads, count)
                 theirs = partial(_seconds_a_call, their_call, threads, count)
-                yield Row(what, threads, peer, *compare(ours, theirs, 1))
+                yield Row(what, threads, peer, *compare(ours, theirs, count=1))

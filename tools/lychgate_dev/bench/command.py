@@ -50,6 +50,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
+    """Run all benchmarks in a temporary directory, and print their rates."""
     try:
         with tempfile.TemporaryDirectory(prefix="lychgate-bench-", dir=args.path) as directory:
             rows = _measure(Path(directory), args.count)
@@ -58,6 +59,7 @@ def run(args: argparse.Namespace) -> int:
         raise UserError(message, ExitCode.INCONCLUSIVE) from error
     except OSError as error:
         raise UserError(f"cannot measure here: {error}; name another place with --path") from error
+
     machine = (
         f"{platform.system()} {platform.release()}, {os.cpu_count()} cores, "
         f"load {os.getloadavg()[0]:.1f}, Python {platform.python_version()}"

@@ -10,6 +10,7 @@ import statistics
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
+from typing import NamedTuple
 
 Side = Callable[[], float]
 
@@ -39,18 +40,27 @@ def timed(action: Callable[[], object]) -> Side:
     return side
 
 
-def compare(ours: Side, theirs: Side, count: int) -> tuple[float, float, float]:
-    """Return our operations a second, theirs, and the ratio. Each side does `count` at a time."""
+class Rates(NamedTuple):
+    """The medians over the rounds of one comparison."""
+
+    ours_per_second: float
+    theirs_per_second: float
+    ratio: float
+
+
+def compare(ours: Side, theirs: Side, count: int) -> Rates:
+    """Run both sides in turns. Each does `count` operations, and returns the seconds they took."""
     our_seconds: list[float] = []
     their_seconds: list[float] = []
     turns = [(ours, our_seconds), (theirs, their_seconds)]
     for _ in range(ROUNDS):
         for side, seconds in turns:
             seconds.append(side())
-        turns.reverse()
+        turns.reverse()  # Going first may be an advantage, so the sides alternate.
+
     ratios = [their / our for our, their in zip(our_seconds, their_seconds, strict=True)]
-    return (
-        count / statistics.median(our_seconds),
-        count / statistics.median(their_seconds),
-        statistics.median(ratios),
+    return Rates(
+        ours_per_second=count / statistics.median(our_seconds),
+        theirs_per_second=count / statistics.median(their_seconds),
+        ratio=statistics.median(ratios),
     )

@@ -41,9 +41,13 @@ def _lychgate(place: str, concurrency: int, count: int) -> Iterator[Side]:
     """Yield a function that times `count` tasks. `place` is a directory or a database URL."""
     tasks = Registry()
     tasks.task(name="nothing")(_nothing)
+
+    backend: Sql | Disk
     if "://" in place:
-        apply(driver_of(place, str))
-    backend = Sql(place) if "://" in place else Disk(place, fsync_frequency=0)
+        apply(driver_of(place, str))  # A new database needs its tables.
+        backend = Sql(place)
+    else:
+        backend = Disk(place, fsync_frequency=0)
 
     def one_round() -> None:
         for _ in range(count):
@@ -104,6 +108,7 @@ def _procrastinate(url: str, concurrency: int, count: int) -> Iterator[Side]:
 def _pgqueuer(url: str, concurrency: int, count: int, is_limited: bool = True) -> Iterator[Side]:
     """Yield a function that times `count` tasks in pgqueuer, on PostgreSQL."""
     module = import_module("pgqueuer")
+
     # The peer is much slower through psycopg. asyncpg reads a URL in another way.
     parts = import_module("psycopg.conninfo").conninfo_to_dict(url)
     connect = partial(
@@ -112,6 +117,7 @@ def _pgqueuer(url: str, concurrency: int, count: int, is_limited: bool = True) -
         database=parts["dbname"],
         server_settings={"options": parts["options"]},
     )
+
     batch = max(1, concurrency // 2)  # The peer demands room for two batches.
     limits = {"batch_size": batch, "max_concurrent_tasks": 2 * batch} if is_limited else {}
 
@@ -121,18 +127,23 @@ def _pgqueuer(url: str, concurrency: int, count: int, is_limited: bool = True) -
             start = time.perf_counter()
             for _ in range(count):
                 await queries.enqueue("nothing", None)
-            manager, ended = module.QueueManager(queries), asyncio.Semaphore(0)
+
+            manager = module.QueueManager(queries)
+            ended = asyncio.Semaphore(0)
 
             async def nothing(job: object) -> None:
                 ended.release()
 
             manager.entrypoint("nothing")(nothing)
             run = asyncio.create_task(manager.run(**limits))
+
+            # The clock stops when every job has run, and the last batch of outcomes is stored.
             for _ in range(count):
                 await ended.acquire()
             while await queries.queue_size():
                 await asyncio.sleep(0.001)
             seconds = time.perf_counter() - start  # The manager takes seconds to shut down.
+
             manager.shutdown.set()
             await run
             return seconds
@@ -156,7 +167,10 @@ _PEERS: dict[str, Callable[[str, int, int], AbstractContextManager[Side]]] = {
 def rows(directory: Path, count: int) -> Iterator[Row]:
     """Compare each store with its peers. Leave PostgreSQL out if its server is not installed."""
     with ExitStack() as stack:
-        server = None if PostgresServer.missing() else stack.enter_context(PostgresServer())
+        server = None
+        if not PostgresServer.missing():
+            server = stack.enter_context(PostgresServer())
+
         for concurrency in (1, 8):
             place = f"{directory}/{concurrency}"
             pairs = [
@@ -166,6 +180,7 @@ def rows(directory: Path, count: int) -> Iterator[Row]:
             if server is not None:
                 for peer in ("procrastinate", "pgqueuer", "pgqueuer without a limit"):
                     pairs.append(("PostgreSQL", server.new_schema(), peer, server.new_schema()))
+
             for store, our_place, peer, their_place in pairs:
                 package = peer.split()[0]
                 label = peer.replace(package, f"{package} {version(package)}")
@@ -173,6 +188,5 @@ def rows(directory: Path, count: int) -> Iterator[Row]:
                     _lychgate(our_place, concurrency, count) as ours,
                     _PEERS[peer](their_place, concurrency, count) as theirs,
                 ):
-                    yield Row(
-                        f"tasks on {store}", concurrency, label, *compare(ours, theirs, count)
-                    )
+                    rates = compare(ours, theirs, count)
+                    yield Row(f"tasks on {store}", concurrency, label, *rates)

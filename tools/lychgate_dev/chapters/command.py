@@ -27,10 +27,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     """Record the outdated results of TLC and Hypothesis again, and write all chapters."""
+    # Forget the results that no chapter shows any more, or with `--all` every result.
     needed = {*evidence.tlc_tasks(), *evidence.machine_switches()}
-    entries = {
-        name: entry for name, entry in evidence.load().items() if name in needed and not args.all
-    }
+    entries = {}
+    if not args.all:
+        entries = {name: entry for name, entry in evidence.load().items() if name in needed}
+
     outdated = evidence.outdated(entries)
     with Progress("recording", len(outdated), "results") as progress:
         for done, (name, record) in enumerate(outdated.items()):
@@ -39,12 +41,15 @@ def run(args: argparse.Namespace) -> int:
             evidence.save(entries)  # After Ctrl-C, the next run goes on from here.
     evidence.save(entries)
 
-    folder, files = ROOT / markdown.FOLDER, markdown.files()
+    # The old files are deleted first, because a chapter may now have fewer pictures.
+    files = markdown.files()
+    folder = ROOT / markdown.FOLDER
     (folder / "pictures").mkdir(exist_ok=True)
     for old in (*folder.glob("[0-9]*.md"), *folder.glob("pictures/*.svg")):
         old.unlink()
     for name, text in files.items():
         (folder / name).write_text(text, encoding="utf-8")
+
     if args.json:
         print_json({"recorded": list(outdated), "files": list(files)})
     else:

@@ -89,8 +89,10 @@ def tlc_tasks() -> dict[str, TlcTask]:
     tasks = {}
     for chapter in chapters():
         tasks[chapter.name] = story(chapter)
-        tasks |= {switch.model: story(chapter, switch) for switch in chapter.switches}
-        for model in map(own_spec().model, chapter.counterexamples):
+        for switch in chapter.switches:
+            tasks[switch.model] = story(chapter, switch)
+        for name in chapter.counterexamples:
+            model = own_spec().model(name)
             tasks[model.name] = TlcTask(model.modules(), model.module, model.config)
     return tasks
 
@@ -104,18 +106,28 @@ def story(chapter: Chapter, switch: Switch | None = None) -> TlcTask:
     The correct design must take every action, and TLC reports the end as a violation. The design
     of a `switch` skips the actions that it cannot take, and must violate the property of its model.
     """
+    # The TLA+ variable `told` is the number of the story's next action. `Onward` increments it,
+    # and `Skip` does so without changing anything else.
     steps = []
     for number, action in enumerate(chapter.actions):
-        caller, until, goal = action.partition(" until ")
-        step = f'Until({caller}, "{goal}")' if until else f"{action} /\\ Onward"
-        if switch and not until:
-            step = f"IF ENABLED {action} THEN {step} ELSE Skip"
+        if " until " in action:
+            caller, goal = action.split(" until ")
+            step = f'Until({caller}, "{goal}")'
+        elif switch:
+            step = f"IF ENABLED {action} THEN {action} /\\ Onward ELSE Skip"
+        else:
+            step = f"{action} /\\ Onward"
         steps.append(f"(told = {number} /\\ {step})")
+
+    # TLC prints states only for a violation, so we claim that the story never ends.
     checks = "INVARIANT Unfinished"
     if switch:
         config = cfg.parse(own_spec().model(switch.model).config)
         keyword = "PROPERTY" if config.properties else "INVARIANT"
-        checks = f"{' <- '.join(switch.replacement)}\n{keyword} {' '.join(config.checked)}"
+        correct, broken = switch.replacement
+        checks = f"{correct} <- {broken}\n{keyword} {' '.join(config.checked)}"
+
+    # Any model of DeadLetterBroken would do here, because we only need the modules that it reads.
     modules = own_spec().model("DeadLetterBrokenOriginal").modules()
     modules["Story"] = _STORY.format(steps="\n  \\/ ".join(steps), count=len(chapter.actions))
     return TlcTask(modules, "Story", _STORY_CONFIG + checks, deadlock=False)
@@ -132,27 +144,36 @@ def run_tlc(task: TlcTask) -> Entry:
     """Run TLC. Each state of the entry has its action, and only the variables that have changed."""
     with Runner(toolchain.find()) as runner:
         verdict = runner.run(task).verdict
+
+    # TLC prints states only for a violation, so every task of the chapters is made to end in one.
     if verdict.outcome != "violates":
         raise UserError(
             f"TLC could not follow {task.root} to its end: {verdict.summary} {verdict.detail}. "
             "Correct the chapter's steps in tools/lychgate_dev/chapters/text.",
             ExitCode.FAILED,
         )
+
     states: list[dict[str, str]] = []
     before: dict[str, Any] = {}
     for state in verdict.trace:
-        changed = {
-            name: render(value) for name, value in state.values.items() if before.get(name) != value
-        }
-        states.append({"action": state.action, **changed})
+        changes = {"action": state.action}
+        for name, value in state.values.items():
+            if before.get(name) != value:
+                changes[name] = render(value)
+        states.append(changes)
         before = state.values
     return {"digest": _digest(task), "violated": verdict.violated, "states": states}
 
 
 def behaviour(entry: Entry) -> Behaviour:
     """Rebuild the full states of a TLC trace from an entry, which stores only their changes."""
-    states: list[dict[str, Any]] = [{}]
+    states = []
+    current: dict[str, Any] = {}
     for changes in entry["states"]:
         values = {name: parse(text) for name, text in changes.items() if name != "action"}
-        states.append(states[-1] | values)
-    return Behaviour(states[1:], [state["action"] for state in entry["states"][1:]])
+        current = current | values
+        states.append(current)
+
+    # No action leads to the initial state.
+    actions = [changes["action"] for changes in entry["states"][1:]]
+    return Behaviour(states, actions)

@@ -18,24 +18,23 @@ def source(path: str) -> str:
 
 
 def function(entry: str, step: str) -> Excerpt:
-    """Return the function that an entry of `ChapterStep.code` names, with its lines of a step.
+    """Return a function of the core, and mark the lines that take the TLA+ action `step`.
 
-    A line belongs to a step if its comment names the step, or if it contains the entry's text.
+    `entry` is "FILE FUNCTION" or "FILE FUNCTION TEXT". The first form marks the lines whose comment
+    names the action, and the second marks those that contain TEXT.
     """
     file, name, *text = entry.split(maxsplit=2)
     path = f"{CORE}/{file}"
-    found = [
-        excerpt
-        for function_name, excerpt in sources.functions(path, source(path))
-        if function_name == name
-    ]
+    functions = sources.functions(path, source(path))
+    found = [excerpt for function_name, excerpt in functions if function_name == name]
     if len(found) != 1:
         raise _does_not_fit(entry, f"{path} has {len(found)} functions named {name}")
     [whole] = found
-    pattern = re.escape(text[0]) if text else rf"  # (\w+, )*{step}(, \w+)*$"
-    marked = {
-        number for number, line in enumerate(whole.lines, whole.first) if re.search(pattern, line)
-    }
+
+    comment_with_step = rf"  # (\w+, )*{step}(, \w+)*$"  # A comment may list several actions.
+    pattern = re.escape(text[0]) if text else comment_with_step
+    numbered_lines = enumerate(whole.lines, whole.first)
+    marked = {number for number, line in numbered_lines if re.search(pattern, line)}
     if not marked:
         raise _does_not_fit(entry, f"no line of {name} belongs to {step}")
     return replace(whole, marked=frozenset(marked))
@@ -53,16 +52,19 @@ def gap(switch: Switch) -> list[Excerpt]:
     """Return the lines that a deliberate bug removes and adds, with a few lines around them."""
     correct = dict(sources.functions(switch.path, source(switch.path)))
     broken = dict(sources.functions(switch.path, switch.source()))
-    return [
-        _near_changes(sources.changed(whole, broken[name].lines))
-        for name, whole in correct.items()
-        if whole.lines != broken[name].lines
-    ]
+
+    diffs = []
+    for name, original in correct.items():
+        if original.lines != broken[name].lines:
+            diff = sources.changed(original, broken[name].lines)
+            diffs.append(_near_changes(diff))
+    return diffs
 
 
 def _near_changes(whole: Excerpt) -> Excerpt:
     """Trim an excerpt to its changed lines and `CONTEXT_LINES` around them."""
     changed = [*whole.removed, *(after for after, _ in whole.added)]
-    first, last = max(whole.first, min(changed) - CONTEXT_LINES), max(changed) + CONTEXT_LINES
+    first = max(whole.first, min(changed) - CONTEXT_LINES)
+    last = max(changed) + CONTEXT_LINES
     lines = whole.lines[first - whole.first : last - whole.first + 1]
     return replace(whole, first=first, lines=lines)

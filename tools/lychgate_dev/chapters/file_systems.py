@@ -7,8 +7,9 @@ are the models that give the verdicts of the conformance suite, and that `./dev 
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from itertools import pairwise
+from typing import Any
 
 from lychgate_conformance.crash_tester.findings import listed
 from lychgate_conformance.powercut.micro_ops import BLOCK_BYTES, ROOT, Recorder, Scope
@@ -19,43 +20,63 @@ from lychgate_conformance.powercut.state import CrashState, cached_state, crash_
 from lychgate_tools.traces.from_dead_letter import Behaviour, breaks_a_guarantee
 
 _NAMES = {"ext4": "ext4", "xfs": "XFS", "btrfs": "Btrfs"}
-_RECORD_SIZES = {100: "", BLOCK_BYTES: ", but only if a record ends exactly at the end of a page"}
-"""The record sizes to try in turn, each with the condition to name if it shows the damage."""
+_SMALL_RECORD_BYTES = 100
+_AT_PAGE_END = ", but only if a record ends exactly at the end of a page"
 _EVERYWHERE = "This can happen on every file system, even without a power cut."
 
 
 def where(behaviour: Behaviour, violated: str) -> str:
-    """Return a sentence that says where the damage at the end of a behaviour can happen."""
+    """Say on which file systems a counterexample to the property `violated` can happen."""
+    # Only these two properties depend on what a power cut leaves.
     if violated not in ("NoLoss", "RemovalStays"):
         return _EVERYWHERE
-    runs = {condition: _Run(behaviour, size) for size, condition in _RECORD_SIZES.items()}
-    if runs[""].is_damaged_in_the_cache():
+
+    # Replay the counterexample on a simulated disk. Some damage needs records that fill a page.
+    small_records = _Run(behaviour, _SMALL_RECORD_BYTES)
+    page_records = _Run(behaviour, BLOCK_BYTES)
+    if small_records.is_damaged_in_the_cache():
         return _EVERYWHERE
-    for condition, run in runs.items():
+
+    for run, condition in ((small_records, ""), (page_records, _AT_PAGE_END)):
         names = [_NAMES[name] for name, model in FILE_SYSTEMS.items() if run.may_be_damaged(model)]
-        if names:
-            others = [name for name in _NAMES.values() if name not in names]
-            exception = f" We did not find it on {listed(others, 'or')}." if others else ""
-            return f"This can happen on {listed(names)}{condition}.{exception}"
-    assert runs[""].may_be_damaged(PORTABLE), "the system calls show what the specification shows"
+        if not names:
+            continue
+        sentence = f"This can happen on {listed(names)}{condition}."
+        others = [name for name in _NAMES.values() if name not in names]
+        if others:
+            sentence += f" We did not find it on {listed(others, 'or')}."
+        return sentence
+
+    assert small_records.may_be_damaged(PORTABLE), "the replay shows what the specification shows"
     return f"POSIX allows this, but we did not find it on {listed(_NAMES.values(), 'or')}."
+
+
+def _tasks_being_added(before: Mapping[str, Any], after: Mapping[str, Any]) -> list[str]:
+    """Return the tasks that the caller who takes the step between two TLA+ states wants to add."""
+    # `todo` has the remaining steps of each caller, so it changes for the one who moves.
+    for caller, todo in before["todo"].items():
+        if after["todo"][caller] != todo:
+            return list(before["job"][caller]["add"])
+    return []
 
 
 class _Run:
     """A replay of a TLC behaviour as system calls on a simulated disk, with records of one size."""
 
     def __init__(self, behaviour: Behaviour, size: int) -> None:
-        self._size, self._last = size, behaviour.states[-1]
+        """Replay a behaviour of DeadLetter.tla on an empty file, with records of `size` bytes."""
+        self._size = size
+        self._last = behaviour.states[-1]
         self._disk: Recorder = crash_state_of({"dead": b""}).mount()
+
         steps = zip(behaviour.actions, pairwise(behaviour.states), strict=True)
         for action, (before, after) in steps:
             is_kept = before["live"] == after["live"]
             assert action != "PowerCut" or is_kept, "we follow only power cuts that lose nothing"
-            moved = [
-                caller for caller, todo in before["todo"].items() if after["todo"][caller] != todo
-            ]
-            added = before["job"][moved[0]]["add"] if moved else ()
-            self._take(action, self._lines(added), self._lines(after["copy"]["file"]["recs"]))
+
+            added = _tasks_being_added(before, after)
+            in_temporary_file = after["copy"]["file"]["recs"]
+            self._take(action, self._lines(added), self._lines(in_temporary_file))
 
     def _lines(self, tasks: Iterable[str]) -> bytes:
         """Return one record for each task, filled with the task's one-letter name."""
@@ -63,8 +84,11 @@ class _Run:
 
     def _take(self, action: str, added: bytes, copied: bytes) -> None:
         """Make the system calls of one TLA+ action, which appends `added` or copies `copied`."""
-        disk, names = self._disk, self._disk.nodes[ROOT].entries
+        disk = self._disk
+        names = disk.nodes[ROOT].entries
         live = disk.nodes[names["dead"]]
+
+        # Any other action, such as taking the lock, leaves these files as they are.
         match action:
             case "Repair" if live.data and not live.data.endswith(b"\n"):
                 disk.truncate(live.number, live.data.rfind(b"\n") + 1)
@@ -87,7 +111,7 @@ class _Run:
             case "FsyncDir":
                 disk.sync(Scope.DIR, ROOT)
             case "PowerCut":
-                disk.sync(Scope.ALL)
+                disk.sync(Scope.ALL)  # We replay only power cuts that lose nothing.
 
     def is_damaged_in_the_cache(self) -> bool:
         return self._is_damaged(cached_state(self._disk))

@@ -31,13 +31,17 @@ def counterexample(model: str) -> str:
 def _switch(switch: Switch) -> str:
     """Return a checkbox that reveals a deliberate bug, and what each check says about it."""
     consequences = traces.consequences(switch)
-    damage, machine = consequences.counterexample.steps[-1], ""
+    damage = consequences.counterexample.steps[-1]
+    # The verdict stands next to the code, so the stepper need not repeat it.
     trace = draw.stepper(replace(consequences.counterexample, verdict=""))
+
+    machine = ""
     if consequences.shrunk:
         calls = "".join(f"<li>{frame.text(call)}</li>" for call in consequences.shrunk)
         machine = f"""<details><summary>What the Hypothesis machine says</summary>
 {draw.paragraph("said", traces.MACHINE)}
 <ol class="calls">{calls}</ol><p class="error">{frame.text(consequences.error)}</p></details>"""
+
     return f"""<div class="switch">
 <label><input type="checkbox" role="switch" autocomplete="off"> {frame.text(switch.label)}</label>
 <div class="consequences">

@@ -25,16 +25,19 @@ _OPERATORS = """## The operators in these steps
 
 def files() -> dict[str, str]:
     """Return the text of every chapter and picture, by its path below `FOLDER`."""
-    pictures: dict[str, str] = {}
+    pictures: dict[str, str] = {}  # `_steps` and `_counterexample` add each picture that they show.
     pages = {}
     for chapter, following in zip(chapters(), [*chapters()[1:], None], strict=True):
         steps = "\n\n".join(_steps(chapter, pictures))
-        shown = {
-            model: "\n\n".join(_counterexample(traces.counterexample(model), model, pictures))
-            for model in chapter.counterexamples
-        }
-        onward = f"Next: [{following.title}]({following.name}.md). " if following else ""
-        end = f"{onward}Back to [How it works](README.md)."
+        shown = {}
+        for model in chapter.counterexamples:
+            blocks = _counterexample(traces.counterexample(model), model, pictures)
+            shown[model] = "\n\n".join(blocks)
+
+        end = "Back to [How it works](README.md)."
+        if following:
+            end = f"Next: [{following.title}]({following.name}.md). {end}"
+
         parts = (_GENERATED.format(chapter.name), page(chapter, steps, shown), end)
         pages[f"{chapter.name}.md"] = "\n\n".join(parts) + "\n"
     return pages | pictures
@@ -44,6 +47,8 @@ def page(chapter: Chapter, steps: str, counterexamples: Mapping[str, str]) -> st
     """Return the prose of a chapter around its steps, which the site shows in another way."""
     parts = (f"# {chapter.title}", chapter.before, steps, _operators(chapter), chapter.after)
     text = "\n\n".join(part.strip() for part in (*parts, *_exercise(chapter.exercise)))
+
+    # In the prose, `{MODEL}` stands for the counterexample of that model.
     for model, shown in counterexamples.items():
         text = text.replace(f"{{{model}}}", shown)
     return text
@@ -52,11 +57,11 @@ def page(chapter: Chapter, steps: str, counterexamples: Mapping[str, str]) -> st
 def _operators(chapter: Chapter) -> str:
     """Return a section that explains each operator in the TLA+ that the chapter shows."""
     used = traces.names_in_actions(chapter)
-    rows = [
-        f"| `{operator}` | {meaning} |"
-        for operator, meaning in operators().items()
-        if operator.partition("(")[0] in used
-    ]
+    rows = []
+    for signature, meaning in operators().items():
+        name = signature.partition("(")[0]
+        if name in used:
+            rows.append(f"| `{signature}` | {meaning} |")
     return "\n".join([_OPERATORS, "| operator | meaning |", "| --- | --- |", *rows])
 
 
@@ -68,10 +73,16 @@ def _steps(chapter: Chapter, pictures: dict[str, str]) -> Iterator[str]:
         yield f"### {number}. {_name(step)}"
         yield step.sentence
         yield _picture(step, f"{chapter.name}-{number}", pictures)
+
+        # A function appears in full only once. Later steps repeat just their own lines of it.
         for excerpt in step.excerpts:
-            is_known = (excerpt.path, excerpt.first) in known
-            yield from _code(_marked_lines(excerpt) if is_known and excerpt.marked else excerpt)
-            known.add((excerpt.path, excerpt.first))
+            location = (excerpt.path, excerpt.first)
+            if location in known and excerpt.marked:
+                yield from _code(_marked_lines(excerpt))
+            else:
+                yield from _code(excerpt)
+            known.add(location)
+
         if written.switch:
             yield from _switch(switches()[written.switch], pictures)
 
@@ -99,10 +110,15 @@ def _code(excerpt: Excerpt) -> Iterator[str]:
     path = PurePosixPath(excerpt.path)
     line = min(excerpt.marked or excerpt.removed or {excerpt.first})
     yield f"[`{path.name}`, line {line}](../../../{path}#L{line}):"
-    is_diff = bool(excerpt.removed or excerpt.added)
-    signs = {"removed": "- ", "added": "+ ", "plain": "  "} if is_diff else {}
+
+    if excerpt.removed or excerpt.added:
+        language = "diff"
+        signs = {"removed": "- ", "added": "+ ", "plain": "  "}
+    else:
+        language = {".py": "python", ".tla": "tla"}[path.suffix]
+        signs = {}
     lines = [f"{signs.get(kind, '')}{text}".rstrip() for kind, _, text in draw.lines_of(excerpt)]
-    yield _fenced("diff" if is_diff else {".py": "python", ".tla": "tla"}[path.suffix], lines)
+    yield _fenced(language, lines)
 
 
 def _fenced(kind: str, lines: list[str]) -> str:
@@ -116,6 +132,8 @@ def _switch(switch: Switch, pictures: dict[str, str]) -> Iterator[str]:
     yield switch.effect
     for excerpt in consequences.gap:
         yield from _code(excerpt)
+
+    # TLC comes first, then Hypothesis, and then the conformance suite.
     yield from _counterexample(consequences.counterexample, switch.model, pictures)
     yield traces.shortest(switch)
     if consequences.shrunk:
@@ -129,12 +147,15 @@ def _counterexample(trace: Trace, model: str, pictures: dict[str, str]) -> Itera
     """Yield the damage with its picture, and then a table of the steps that matter."""
     rows = ["| state | step | what happens |", "| --- | --- | --- |"]
     for number, step in zip(trace.numbers(), trace.steps, strict=True):
-        if step.is_shown and step.is_missing:
+        if step.is_shown and step.is_missing:  # The broken design omits this step.
             rows.append(f"| **missing** | ~~`{step.action}`~~ | *{step.sentence}* |")
         elif step.is_shown:
             rows.append(f"| {number} | `{step.action}` | {step.sentence} |")
-    yield f"**✗** {trace.steps[-1].violation} {trace.verdict}"
-    yield _picture(trace.steps[-1], model, pictures)
+
+    last = trace.steps[-1]
+    yield f"**✗** {last.violation} {trace.verdict}"
+    yield _picture(last, model, pictures)
+
     command = f" (`{trace.command}`)" if trace.command else ""
     yield f"These steps lead to that picture{command}:"
     yield "\n".join(rows)
@@ -143,8 +164,11 @@ def _counterexample(trace: Trace, model: str, pictures: dict[str, str]) -> Itera
 def _exercise(exercise: Exercise) -> Iterator[str]:
     """Yield the Markdown blocks of an exercise, with its solution as a folded diff."""
     path = f"spec/{exercise.module}"
-    old, new = excerpts.source(path).splitlines(), exercise.solved().splitlines()
-    changed = [line for line in unified_diff(old, new, n=0) if line[:2] not in ("--", "++", "@@")]
+    old = excerpts.source(path).splitlines()
+    new = exercise.solved().splitlines()
+    diff_headers = ("--", "++", "@@")
+    changed = [line for line in unified_diff(old, new, n=0) if not line.startswith(diff_headers)]
+
     yield "## Exercise"
     yield exercise.task
     yield (
@@ -152,6 +176,7 @@ def _exercise(exercise: Exercise) -> Iterator[str]:
         f"`lychgate check --trace {exercise.model}`. Afterwards, `git restore spec` undoes your "
         "change."
     )
+
     yield "<details><summary><b>Solution</b></summary>"
     yield _fenced("diff", changed)
     yield f"TLC says `{exercise.verdict}`. {exercise.solution}"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from itertools import accumulate, pairwise
+from itertools import pairwise
 
 from lychgate_dev.chapters import evidence, excerpts, file_systems
 from lychgate_dev.chapters.chapter import Chapter, Switch, chapters
@@ -37,14 +37,18 @@ def story(chapter: Chapter) -> Trace:
     run = whole_story(chapter)
     # The TLA+ variable `told` counts the actions of the story that are over.
     actions_done = [state["told"] for state in _behaviour(chapter).states]
-    ends = accumulate(len(written.before) + 1 for written in chapter.steps)
+    file_prefixes = tuple(chapter.files)
+
     steps = []
-    for written, end in zip(chapter.steps, ends, strict=True):
-        step = run[actions_done.index(end)]
+    action_count = 0
+    for written in chapter.steps:
+        # A step of the chapter may pass over some actions before the one that it talks about.
+        action_count += len(written.before) + 1
+        step = run[actions_done.index(action_count)]
+
+        # TLC's step has the files and the TLA+. The chapter adds its sentence and the Python code.
         code = [excerpts.function(entry, written.name) for entry in written.code]
-        files = [
-            replace(file, matters=file.name.startswith(tuple(chapter.files))) for file in step.files
-        ]
+        files = [replace(file, matters=file.name.startswith(file_prefixes)) for file in step.files]
         shown = (*step.excerpts, *code)
         steps.append(Step(step.actor, step.action, written.sentence, tuple(files), shown))
     return Trace(chapter.title, tuple(steps))
@@ -58,7 +62,8 @@ def whole_story(chapter: Chapter) -> tuple[Step, ...]:
 def broken_story(switch: Switch) -> Trace:
     """Return a chapter's example run with the bug of `switch`, up to the violation."""
     [chapter] = [chapter for chapter in chapters() if switch in chapter.switches]
-    behaviour, violated = _behaviour(chapter, switch), evidence.load()[switch.model]["violated"]
+    behaviour = _behaviour(chapter, switch)
+    violated = evidence.load()[switch.model]["violated"]
     steps = from_dead_letter.steps(behaviour, excerpts.source(MODULE_PATH), violated)
     return Trace(switch.label, steps, verdict=file_systems.where(behaviour, violated))
 
@@ -68,23 +73,40 @@ def _behaviour(chapter: Chapter, switch: Switch | None = None) -> Behaviour:
 
     In a state, `told` counts the story's finished actions, and `todo` has each caller's next steps.
     """
-    recorded, _ = evidence.behaviour(evidence.load()[switch.model if switch else chapter.name])
-    replaced = dict([switch.replacement]) if switch else {}
-    states, actions = [recorded[0]], []
+    entry_name = chapter.name
+    broken_names = {}
+    if switch:
+        entry_name = switch.model
+        correct, broken = switch.replacement
+        broken_names[correct] = broken
+    recorded = evidence.behaviour(evidence.load()[entry_name]).states
+
+    states = [recorded[0]]
+    actions = []
     for before, after in pairwise(recorded):
-        if any(before[variable] != after[variable] for variable in before.keys() - {"told"}):
-            # TLC gives all steps of a story one name, so we take it from the story or the caller.
-            caller, until, _ = chapter.actions[before["told"]].partition(" until ")
-            action = before["todo"][caller, 1][0] if until else caller.partition("(")[0]
-            states.append(after)
-            actions.append(replaced.get(action, action))
+        is_skipped = all(before[name] == after[name] for name in before.keys() - {"told"})
+        if is_skipped:
+            continue
+
+        # TLC gives all steps of a story one name. The real one is in the story, as in "Write(A)",
+        # or, for "A until Write", it is the next step of A's only thread, which has the number 1.
+        written = chapter.actions[before["told"]]
+        if " until " in written:
+            worker = written.partition(" until ")[0]
+            action = before["todo"][worker, 1][0]
+        else:
+            action = written.partition("(")[0]
+
+        states.append(after)
+        actions.append(broken_names.get(action, action))
     return Behaviour(states, actions)
 
 
 def counterexample(model: str) -> Trace:
     """Return TLC's counterexample. Its verdict says on which file systems it can happen."""
     entry = evidence.load()[model]
-    behaviour, module = evidence.behaviour(entry), excerpts.source(MODULE_PATH)
+    behaviour = evidence.behaviour(entry)
+    module = excerpts.source(MODULE_PATH)
     trace = from_dead_letter.counterexample(model, behaviour, module, entry["violated"])
     return replace(trace, verdict=file_systems.where(behaviour, entry["violated"]))
 
@@ -93,16 +115,20 @@ def names_in_actions(chapter: Chapter) -> set[str]:
     """Return the names that occur in the bodies of the TLA+ actions which a chapter shows."""
     shown = [story(chapter), *map(broken_story, chapter.switches)]
     shown += map(counterexample, chapter.counterexamples)
-    code = {
-        excerpt
-        for trace in shown
-        for step in trace.steps
-        if step.is_shown
-        for excerpt in step.excerpts
-    }
-    actions = ("\n".join(excerpt.lines) for excerpt in code if excerpt.path == MODULE_PATH)
-    bodies = " ".join(without_comments(action).partition("==")[2] for action in actions)
-    return set(re.findall(r'(?<!["\w.])\w+', bodies))  # A string or a field is no name.
+
+    code: set[Excerpt] = set()
+    for trace in shown:
+        for step in trace.steps:
+            if step.is_shown:
+                code.update(step.excerpts)
+
+    names: set[str] = set()
+    for excerpt in code:
+        if excerpt.path == MODULE_PATH:  # The other excerpts are in Python.
+            definition = without_comments("\n".join(excerpt.lines))
+            body = definition.partition("==")[2]
+            names.update(re.findall(r'(?<!["\w.])\w+', body))  # Strings and fields are left out.
+    return names
 
 
 def shortest(switch: Switch) -> str:
@@ -115,6 +141,7 @@ def shortest(switch: Switch) -> str:
 
 def consequences(switch: Switch) -> Consequences:
     """Collect what TLC, Hypothesis and the conformance suite say about a deliberate bug."""
+    # A failure of Hypothesis is recorded for only a few of the bugs.
     failure = evidence.load().get(switch.name, {})
     return Consequences(
         gap=excerpts.gap(switch),

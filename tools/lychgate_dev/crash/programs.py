@@ -18,9 +18,9 @@ VALUE = b"v" * 3000
 
 
 def _must_be_a_prefix(commits: list[int], reported_count: int) -> None:
-    assert commits == list(range(len(commits))), (
-        "a commit is missing, although a later one is there"
-    )
+    """Require the commits 0, 1, 2 and so on, including all that the workload had reported."""
+    without_gaps = list(range(len(commits)))
+    assert commits == without_gaps, "a commit is missing, although a later one is there"
     assert len(commits) >= reported_count, "a reported commit is lost"
 
 
@@ -67,7 +67,11 @@ def duckdb_is_sound(reported: list[str]) -> None:
 
 def lmdb(count: str, *flags: str) -> None:
     """Commit `count` keys. Each flag is an option of `lmdb.open`, such as `writemap=1`."""
-    options = {name: value == "1" for name, _, value in (flag.partition("=") for flag in flags)}
+    options = {}
+    for flag in flags:
+        name, _, value = flag.partition("=")
+        options[name] = value == "1"
+
     with import_module("lmdb").open(".", map_size=1 << 20, lock=False, **options) as database:
         for number in range(int(count)):
             with database.begin(write=True) as transaction:
@@ -84,9 +88,8 @@ def lmdb_is_sound(reported: list[str]) -> None:
 
 def leveldb(first: str, count: str, sync: str = "") -> None:
     """Put `count` keys. The write buffer is so small that a new log begins every twenty or so."""
-    with import_module("plyvel").DB(
-        ".", create_if_missing=True, write_buffer_size=1 << 16
-    ) as database:
+    plyvel = import_module("plyvel")
+    with plyvel.DB(".", create_if_missing=True, write_buffer_size=1 << 16) as database:
         for number in range(int(first), int(first) + int(count)):
             database.put(b"%05d" % number, VALUE, sync=bool(sync))
             if sync:
@@ -105,6 +108,9 @@ def main(name: str, *arguments: str) -> None:
     if not name.endswith("_is_sound"):
         function(*arguments)
         return
+
+    # `lychgate crash --stays` sends the directory of each crash state, with the lines that the
+    # workload had printed by then. It expects one line in reply: "ok", or what is wrong.
     for line in sys.stdin:
         request = json.loads(line)
         os.chdir(request["path"])

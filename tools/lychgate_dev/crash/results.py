@@ -48,9 +48,8 @@ class ProgramRow:
 
 
 def rows() -> list[ProgramRow]:
-    return [
-        ProgramRow(**fields) for fields in tomllib.loads((HERE / "rows.toml").read_text())["row"]
-    ]
+    document = tomllib.loads((HERE / "rows.toml").read_text())
+    return [ProgramRow(**fields) for fields in document["row"]]
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -66,7 +65,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    chosen = [row for row in rows() if any(word in row.program for word in args.words or [""])]
+    """Repeat the chosen runs of the crash tester, and fail if one differs from the results page."""
+    chosen = rows()
+    if args.words:
+        chosen = [row for row in chosen if any(word in row.program for word in args.words)]
     if not chosen:
         raise UserError("no program has one of these words in its name", ExitCode.USAGE)
 
@@ -111,9 +113,15 @@ def _conclusion(statuses: Counter[str]) -> tuple[ExitCode, str]:
 
 
 def _repeat(row: ProgramRow, place: Path, packages: Path) -> tuple[str, str]:
-    """Return whether a row gives what the page says, and what it gave."""
-    if shutil.which("npm" if row.npm else row.needs) is None:
-        return "NOT MEASURED", f"{'npm' if row.npm else row.needs} is not installed"
+    """Run the crash tester on a row's program, in the new directory `place`.
+
+    Return a status that says whether the result is the published one, and the result as text.
+    """
+    needed = "npm" if row.npm else row.needs
+    if shutil.which(needed) is None:
+        return "NOT MEASURED", f"{needed} is not installed"
+
+    # Install the program, and create the files with which it starts.
     files = place / "files"
     files.mkdir(parents=True)
     try:
@@ -122,6 +130,7 @@ def _repeat(row: ProgramRow, place: Path, packages: Path) -> tuple[str, str]:
         subprocess.run(shell, cwd=files, env=env, check=True, capture_output=True, text=True)
     except subprocess.CalledProcessError as error:
         return "NOT MEASURED", f"{shlex.join(error.cmd)} failed: {error.stderr.strip()[-300:]}"
+
     command = [sys.executable, "-m", "lychgate_tools.cli", "crash", "--json", *row.options]
     if row.check:
         checker = shlex.join(["python3", str(HERE / "programs.py")])
@@ -130,26 +139,29 @@ def _repeat(row: ProgramRow, place: Path, packages: Path) -> tuple[str, str]:
     process = subprocess.run(command, cwd=files, env=env, capture_output=True, text=True)
     if not process.stdout:
         return "DIFFERS", process.stderr.strip()[-300:]
+
     seen = _summary(json.loads(process.stdout))
-    return "as the page" if process.returncode == row.code and row.says in seen else "DIFFERS", seen
+    if process.returncode == row.code and row.says in seen:
+        return "as the page", seen
+    return "DIFFERS", seen
 
 
 def _environment(row: ProgramRow, place: Path, packages: Path) -> dict[str, str]:
     """Install what a row needs, and return the variables with which its program finds it."""
-    install_dir = packages / re.sub(r"[^\w.]+", "-", " ".join(row.pip) or row.npm or "none")
-    pip = [
-        sys.executable,
-        "-m",
-        "pip",
-        "install",
-        "--quiet",
-        "--target",
-        str(install_dir),
-        *row.pip,
-    ]
-    npm = ["npm", "install", "--silent", "--ignore-scripts", "--prefix", str(install_dir), row.npm]
+    # The directory is named after its packages, so rows that need the same ones share it.
+    requirements = " ".join(row.pip) or row.npm or "none"
+    install_dir = packages / re.sub(r"[^\w.]+", "-", requirements)
+
     if (row.pip or row.npm) and not install_dir.exists():
-        subprocess.run(pip if row.pip else npm, check=True, capture_output=True, text=True)
+        if row.pip:
+            command = [sys.executable, "-m", "pip", "install", "--quiet"]
+            command += ["--target", str(install_dir), *row.pip]
+        else:
+            command = ["npm", "install", "--silent", "--ignore-scripts"]
+            command += ["--prefix", str(install_dir), row.npm]
+        subprocess.run(command, check=True, capture_output=True, text=True)
+
+    # The program runs below `place`, and Node.js looks for packages in each parent directory.
     (place / "node_modules").symlink_to(install_dir / "node_modules")
     return {
         **os.environ,
@@ -164,9 +176,9 @@ def _summary(report: dict[str, Any]) -> str:
     """Return the verdict and the findings of a JSON report of `lychgate crash` as text."""
     texts = [f"{report['verdict']} ({report['crash_states']:,} crash states tried)"]
     for finding in report["findings"] + report["undecided"]:
-        outcomes = [
-            f"{outcome['text']} ({', '.join(outcome['file_systems']) or 'only POSIX'})."
-            for outcome in finding["outcomes"]
-        ]
+        outcomes = []
+        for outcome in finding["outcomes"]:
+            where = ", ".join(outcome["file_systems"]) or "only POSIX"
+            outcomes.append(f"{outcome['text']} ({where}).")
         texts.append(" ".join([finding["problem"], *outcomes, finding["suggested_fix"]]))
     return "\n".join(texts + report["not_judged"])

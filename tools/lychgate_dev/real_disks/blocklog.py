@@ -95,7 +95,7 @@ class WriteBounds:
 
 
 def pieces(write: Write, place: int = 0) -> Iterator[Piece]:
-    """Split a write into its blocks."""
+    """Split a write at the boundaries of blocks. `place` is the write's index in its window."""
     position = 0
     while position < len(write.data):
         block, start = divmod(write.offset + position, BLOCK_BYTES)
@@ -105,23 +105,34 @@ def pieces(write: Write, place: int = 0) -> Iterator[Piece]:
 
 
 def windows(log: Iterable[Entry]) -> list[Window]:
-    """Split a log at its flushes, and return the windows from that of the first `Mark` on."""
+    """Split a log of block writes at its flushes, and return one window for each part.
+
+    A `Mark` in the log says how many steps of the program had returned. Windows that end before the
+    first mark are left out, because the program had not begun.
+    """
     found: list[Window] = []
-    durable, done, marked = 0, 0, False
+    has_begun = False
+    steps_done = 0
+    flushed_writes = 0
+
+    # The open window has its writes, and the value of `steps_done` at its start and at each write.
     writes: list[Write] = []
     moments = [0]
-    for entry in [*log, Flush()]:
+
+    for entry in [*log, Flush()]:  # The extra flush closes the last window.
         if isinstance(entry, Write):
             writes.append(entry)
-            moments.append(done)
+            moments.append(steps_done)
         elif isinstance(entry, Mark):
-            assert entry.done >= done, "steps return in order"
-            marked, done = True, entry.done
+            assert entry.done >= steps_done, "steps return in order"
+            has_begun = True
+            steps_done = entry.done
         else:
-            if marked:
-                found.append(Window(durable, tuple(writes), tuple(moments), done))
-            durable += len(writes)
-            writes, moments = [], [done]
+            if has_begun:
+                found.append(Window(flushed_writes, tuple(writes), tuple(moments), steps_done))
+            flushed_writes += len(writes)
+            writes = []
+            moments = [steps_done]
     return found
 
 
@@ -138,24 +149,31 @@ def rounds(window: Window, bounds: WriteBounds) -> Iterator[list[tuple[Piece, ..
     def keep(chosen: Iterable[int]) -> tuple[Piece, ...]:
         return tuple(piece for index in sorted(chosen) for piece in split[index])
 
-    everything = set(indexes)
+    def lost_and_kept(size: int) -> list[tuple[Piece, ...]]:
+        """Return two choices for each set of `size` writes: lose only them, and keep only them."""
+        choices = []
+        for chosen in combinations(indexes, size):
+            choices.append(keep(set(indexes) - set(chosen)))
+            choices.append(keep(chosen))
+        return choices
+
     yield [keep(indexes), keep(())]
     yield [keep(range(end)) for end in range(1, count)]
-    yield [keep(subset) for index in indexes for subset in (everything - {index}, {index})]
+    yield lost_and_kept(1)
+
+    # The number of subsets doubles with each write, so a large window gets only a sample.
     rng = random.Random(f"{bounds.seed} {window.durable} {count}")
+    others = []
     if count <= bounds.exhaustive_max:
-        yield [
-            keep(subset) for size in range(2, count - 1) for subset in combinations(indexes, size)
-        ]
+        for size in range(2, count - 1):
+            others += [keep(subset) for subset in combinations(indexes, size)]
     else:
-        pairs = [
-            keep(subset)
-            for pair in combinations(indexes, 2)
-            for subset in (everything - {*pair}, pair)
-        ]
-        pairs = rng.sample(pairs, min(len(pairs), bounds.sample))
-        yield pairs + [keep(_random_subset(indexes, rng)) for _ in range(bounds.sample)]
-    yield _torn_writes([piece for parts in split for piece in parts], count, bounds, rng)
+        pairs = lost_and_kept(2)
+        others += rng.sample(pairs, min(len(pairs), bounds.sample))
+        others += [keep(_random_subset(indexes, rng)) for _ in range(bounds.sample)]
+    yield others
+
+    yield _torn_writes(list(keep(indexes)), count, bounds, rng)
 
 
 def _torn_writes(
@@ -163,20 +181,20 @@ def _torn_writes(
 ) -> list[tuple[Piece, ...]]:
     """Return choices that tear long writes: prefixes and random subsets of their blocks."""
     if len(all_pieces) == write_count:
-        return []
+        return []  # Each write lies within one block, and a block is written atomically.
+
     ends = range(1, len(all_pieces))
     ends_tried = sorted(rng.sample(ends, min(len(ends), bounds.sample)))
     choices = [tuple(all_pieces[:end]) for end in ends_tried]
+
     for _ in range(bounds.sample):
-        choices.append(
-            tuple(
-                all_pieces[index] for index in sorted(_random_subset(range(len(all_pieces)), rng))
-            )
-        )
+        kept = _random_subset(range(len(all_pieces)), rng)
+        choices.append(tuple(all_pieces[index] for index in kept))
     return choices
 
 
 def _random_subset(indexes: Sequence[int], rng: random.Random) -> list[int]:
+    """Return some of the indexes, in order. Every size of subset is equally likely."""
     bias = rng.random()
     return [index for index in indexes if rng.random() < bias]
 
@@ -189,10 +207,10 @@ def overlay(kept: Iterable[Piece], under: Blocks, beneath: Callable[[int], bytes
 
 
 def put(kept: Iterable[Piece], blocks: Blocks, beneath: Callable[[int], bytes]) -> None:
-    """Write pieces over blocks, in place."""
+    """Write pieces over blocks, in place. `beneath` supplies a block that `blocks` lacks."""
     for piece in kept:
         data = piece.data
-        if len(data) < BLOCK_BYTES:
+        if len(data) < BLOCK_BYTES:  # The rest of the block keeps its content.
             block = blocks.get(piece.block) or beneath(piece.block)
             data = block[: piece.start] + data + block[piece.start + len(data) :]
         blocks[piece.block] = data
@@ -201,7 +219,10 @@ def put(kept: Iterable[Piece], blocks: Blocks, beneath: Callable[[int], bytes]) 
 def durable_blocks(
     log: Iterable[Entry], beneath: Callable[[int], bytes]
 ) -> Iterator[tuple[int, Blocks]]:
-    """Yield at each flush the number of writes so far, and the blocks that they leave."""
+    """Yield at each flush the number of writes so far, and the blocks that they leave.
+
+    `beneath` returns a block as it was before the log began.
+    """
     blocks: Blocks = {}
     count = 0
     for entry in log:

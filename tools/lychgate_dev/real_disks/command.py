@@ -81,35 +81,52 @@ def run(args: argparse.Namespace) -> int:
             print(ui.verdict(Status.OK, f"tables of {args.handbook} updated"))
         return ExitCode.OK
 
-    chosen = [named("file system", name, FILE_SYSTEMS) for name in args.fs or () if name != "all"]
-    systems = [
-        system
-        for system in FILE_SYSTEMS.values()
-        if system in chosen or "all" in (args.fs or ["all"])
-    ]
-    lacking = {system.name: jobs.missing(system) for system in systems}
-    bounds = WriteBounds(seed=args.seed)
-    runs: list[report.SystemRun] = []
-    possible = [system for system in systems if not lacking[system.name]]
-    for system, ended, verdicts in _run(possible, programs, args):
-        if ended.error is None:
-            runs.append(report.SystemRun(system, verdicts, ended.seconds))
-        elif ended.error.code == ExitCode.INCONCLUSIVE:
-            lacking[system.name] = ended.error.message
-        else:
-            raise ended.error
-    runs.sort(key=lambda system_run: list(lacking).index(system_run.system.name))
-    code = ExitCode.INCONCLUSIVE if any(lacking.values()) else ExitCode.OK
-    if any(system_run.outside for system_run in runs):
-        code = ExitCode.FAILED
+    runs, lacking = _measure(_systems_named(args.fs or ["all"]), programs, args)
     complete = not any(lacking.values())
+    if any(system_run.outside for system_run in runs):  # A model forbids a real state.
+        code = ExitCode.FAILED
+    elif complete:
+        code = ExitCode.OK
+    else:
+        code = ExitCode.INCONCLUSIVE
+
     # We write before we print, in case nobody reads the output to the end.
+    bounds = WriteBounds(seed=args.seed)
     if args.write and complete:
         page.write(Path(args.write), page.data(runs, bounds), PROGRAMS)
     elif args.write:
         print(f"{args.write} was not written: some file systems are missing", file=sys.stderr)
     _print(runs, bounds, lacking, code, args)
     return code
+
+
+def _systems_named(names: list[str]) -> list[FileSystem]:
+    """Return the file systems of `--fs` in their usual order. Raise UserError for a wrong name."""
+    chosen = [named("file system", name, FILE_SYSTEMS) for name in names if name != "all"]
+    if "all" in names:
+        return list(FILE_SYSTEMS.values())
+    return [system for system in FILE_SYSTEMS.values() if system in chosen]
+
+
+def _measure(
+    systems: list[FileSystem], programs: list[Litmus], args: argparse.Namespace
+) -> tuple[list[report.SystemRun], dict[str, str]]:
+    """Run the programs. Also return for each file system why it was not tested, or else ""."""
+    lacking = {system.name: jobs.missing(system) for system in systems}
+    possible = [system for system in systems if not lacking[system.name]]
+
+    runs: list[report.SystemRun] = []
+    for system, ended, verdicts in _run(possible, programs, args):
+        if ended.error is None:
+            runs.append(report.SystemRun(system, verdicts, ended.seconds))
+        elif ended.error.code == ExitCode.INCONCLUSIVE:  # This kernel could not mount it.
+            lacking[system.name] = ended.error.message
+        else:
+            raise ended.error
+
+    # The file systems are tested in parallel, and finish in any order.
+    runs.sort(key=lambda system_run: systems.index(system_run.system))
+    return runs, lacking
 
 
 def _update_handbook(path: Path) -> None:
@@ -135,6 +152,7 @@ def _print(
     if args.json:
         print_json({**report.to_json(runs, bounds, code), "not_measured": absent})
         return
+
     if args.full:
         for system_run in runs:
             for verdict in system_run.verdicts:
@@ -146,11 +164,12 @@ def _print(
 def _run(
     systems: list[FileSystem], programs: list[Litmus], args: argparse.Namespace
 ) -> Iterator[tuple[FileSystem, jobs.DriverEnd, tuple[LitmusVerdict, ...]]]:
-    """Yield each file system with its verdicts, in the order in which the drivers end."""
-    judges = {
-        system.name: {litmus.name: Judge(litmus, system) for litmus in programs}
-        for system in systems
-    }
+    """Yield each file system with its verdicts, as soon as the process that tests it has ended."""
+    # A program runs in several variants, and one judge collects their crash states.
+    judges = {}
+    for system in systems:
+        judges[system.name] = {litmus.name: Judge(litmus, system) for litmus in programs}
+
     names = [litmus.name for litmus in programs]
     total = sum(len(names) * len(variants(system)) for system in systems)
     done = 0
@@ -169,13 +188,12 @@ def _run(
 
 
 def _list(programs: list[Litmus], as_json: bool) -> None:
+    """Print the name of each program, its steps, and the files with which it starts."""
     if as_json:
-        print_json(
-            [
-                {"name": program.name, "files": program.files, "steps": program.steps}
-                for program in programs
-            ]
-        )
+        entries = []
+        for program in programs:
+            entries.append({"name": program.name, "files": program.files, "steps": program.steps})
+        print_json(entries)
         return
 
     name_columns = max(len(program.name) for program in programs)

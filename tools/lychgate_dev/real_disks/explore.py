@@ -24,6 +24,9 @@ from lychgate_dev.real_disks.jobs import SeenState, VariantResult
 from lychgate_dev.real_disks.machine import LoopDisk
 
 Choice = tuple[Window, tuple[Piece, ...]]
+"""The writes between two flushes, and the parts of them that a crash keeps."""
+Files = CrashState | str
+"""The files in a disk image, or the reason why the file system cannot read it."""
 
 
 class Exploration:
@@ -34,14 +37,20 @@ class Exploration:
     """
 
     def __init__(self, machine: LoopDisk, log: list[Entry], bounds: WriteBounds) -> None:
+        """Prepare the search through the disk images that a crash during `log` may leave."""
         log_windows = windows(log)
-        self._left: Iterator[Choice] = _choices(log_windows, bounds)
-        self._seen: dict[frozenset[tuple[int, bytes]], CrashState | str] = {}
-        self._moments: dict[CrashState | str, dict[int, str]] = {}
-        self._mounts = 0
         self._machine = machine
-        self._known: dict[int, bytes] = {}
-        self._shown: dict[frozenset[int], dict[tuple[bytes | None, ...], CrashState | str]] = {}
+        self._left: Iterator[Choice] = _choices(log_windows, bounds)
+        self._mounts = 0
+
+        self._seen: dict[frozenset[tuple[int, bytes]], Files] = {}
+        """The files of each image that was tried, by its blocks."""
+        self._moments: dict[Files, dict[int, str]] = {}
+        """After how many steps a crash can leave these files, and which writes it then keeps."""
+        self._known: Blocks = {}
+        """A cache of the blocks as they were when the program started."""
+        self._shown: dict[frozenset[int], dict[tuple[bytes | None, ...], Files]] = {}
+        """The files of each mount, by the numbers of the blocks it read and by their content."""
 
         # Every image has the blocks that were durable before the program began. They go beneath
         # the device once, so that an image needs only the blocks that have changed since.
@@ -51,14 +60,12 @@ class Exploration:
         self._known.update(self._first)
 
         # Images differ only in these blocks, so only reads of them can tell two mounts apart.
-        last = self._durable[max(self._durable)]
-        pending = {
-            piece.block
-            for window in log_windows
-            for write in window.writes
-            for piece in pieces(write)
-        }
-        self._watched = frozenset(pending | last.keys())
+        at_last_flush = self._durable[max(self._durable)]
+        written = set(at_last_flush)
+        for window in log_windows:
+            for write in window.writes:
+                written.update(piece.block for piece in pieces(write))
+        self._watched = frozenset(written)
 
     def _beneath(self, number: int) -> bytes:
         """Return a block as it was when the program started, and cache it."""
@@ -66,7 +73,7 @@ class Exploration:
             self._known[number] = self._machine.device.ask(BlockServer.block, number)
         return self._known[number]
 
-    def _recall(self, blocks: Blocks) -> CrashState | str | None:
+    def _recall(self, blocks: Blocks) -> Files | None:
         """Return the files of an image if an earlier mount determines them, or else None."""
         for reads, shown in self._shown.items():
             found = shown.get(tuple(blocks.get(number) for number in sorted(reads)))
@@ -74,32 +81,40 @@ class Exploration:
                 return found
         return None
 
-    def _mount(self, blocks: Blocks) -> CrashState | str:
+    def _mount(self, blocks: Blocks) -> Files:
         """Mount an image and return its files."""
-        shown = self._machine.state(blocks)
+        files = self._machine.state(blocks)
+        self._mounts += 1
+
+        # Any image that agrees with this one in the blocks that were read has the same files.
+        # `_recall` looks them up here, and so saves a mount.
         reads = self._machine.device.ask(BlockServer.reads)
         content = tuple(blocks.get(number) for number in sorted(reads))
-        self._shown.setdefault(reads, {})[content] = shown
-        self._mounts += 1
-        return shown
+        self._shown.setdefault(reads, {})[content] = files
+        return files
 
     def go(self, deadline: float) -> bool:
-        """Try choices until the deadline, and return True if none is left.
+        """Try choices of the writes that a crash keeps. Return True if all are tried in time.
 
         The very first choice is tried even after the deadline, so that no program has no result.
         The device must hold the files with which the program starts.
         """
         self._machine.device.ask(BlockServer.under, self._first, self._watched)
-        for choice in self._left:
-            if not self._try(*choice, not self._seen or time.monotonic() <= deadline):
-                self._left = chain([choice], self._left)
+        for window, kept in self._left:
+            may_mount = not self._seen or time.monotonic() <= deadline
+            if not self._try(window, kept, may_mount):
+                self._left = chain([(window, kept)], self._left)  # The next call resumes here.
                 return False
         return True
 
     def stop(self, program: str, variant: str) -> VariantResult:
         """Return what was found, including the remaining choices that need no mount."""
-        untried = sum(not self._try(*choice, False) for choice in self._left)
-        states = tuple(SeenState(*entry) for entry in self._moments.items())
+        untried = 0
+        for window, kept in self._left:
+            if not self._try(window, kept, may_mount=False):
+                untried += 1
+
+        states = tuple(SeenState(files, moments) for files, moments in self._moments.items())
         return VariantResult(program, variant, len(self._seen), self._mounts, untried, states)
 
     def _try(self, window: Window, kept: tuple[Piece, ...], may_mount: bool) -> bool:
@@ -108,12 +123,17 @@ class Exploration:
         Return False if that needs a mount and `may_mount` forbids it.
         """
         blocks = overlay(kept, self._durable[window.durable], self._beneath)
-        key = frozenset(blocks.items())
-        known = self._seen.get(key) or self._recall(blocks)
+        image = frozenset(blocks.items())
+
+        # Mounting is slow, so use the files of an equal or equivalent image if there was one.
+        known = self._seen.get(image) or self._recall(blocks)
         if known is None and not may_mount:
             return False
-        self._seen[key] = known or self._mount(blocks)
-        moments = self._moments.setdefault(self._seen[key], {})
+        files = known or self._mount(blocks)
+        self._seen[image] = files
+
+        # A moment is a number of finished steps. The report needs one example of a crash for each.
+        moments = self._moments.setdefault(files, {})
         for moment in window.moments(kept):
             if moment not in moments:
                 moments[moment] = _evidence(window, kept)
@@ -139,5 +159,9 @@ def _evidence(window: Window, kept: tuple[Piece, ...]) -> str:
     places = sorted({piece.write for piece in kept})
     text = f"{window.durable} durable writes, then of {len(window.writes)} in the cache: "
     text += ", ".join(f"#{place} at {window.writes[place].offset}" for place in places) or "none"
-    whole = sum(len(window.writes[place].data) for place in places)
-    return text if whole == sum(len(piece.data) for piece in kept) else f"{text} (cut)"
+
+    bytes_written = sum(len(window.writes[place].data) for place in places)
+    bytes_kept = sum(len(piece.data) for piece in kept)
+    if bytes_kept != bytes_written:
+        text += " (cut)"
+    return text

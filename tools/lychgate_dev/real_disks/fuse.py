@@ -20,6 +20,7 @@ import errno
 import os
 import select
 import signal
+import stat
 import struct
 import time
 from collections.abc import Callable
@@ -72,11 +73,43 @@ _HEADER = struct.Struct("<IIQQIIIHH")
 _REPLY = struct.Struct("<IiQ")  # The fields are length, -errno, unique.
 # The fields are handle, offset, size, flags, lock owner, flags, pad.
 _RANGE = struct.Struct("<QQIIQII")
-_ATTRIBUTES = struct.Struct("<QIIQQQQQQ10I")
-_INIT = struct.Struct("<IIIIHHIIHHIIH22x")
 _MINOR_MAX = 31
-_ASYNC_READ, _BIG_WRITES, _MAX_PAGES = 1, 1 << 5, 1 << 22
+_ASYNC_READ = 1
+_BIG_WRITES = 1 << 5
+_MAX_PAGES = 1 << 22
 _OPEN_DIRECT_IO = 1
+
+
+def _init_reply(request: bytes) -> bytes:
+    """Return a `struct fuse_init_out`, which settles the protocol's version and its limits."""
+    _, kernel_minor = struct.unpack_from("<II", request)
+    fields = {
+        "major": 7,
+        "minor": min(kernel_minor, _MINOR_MAX),
+        "max_readahead": _WRITE_MAX_BYTES,
+        "flags": _ASYNC_READ | _BIG_WRITES | _MAX_PAGES,
+        "max_background": 16,
+        "congestion_threshold": 12,
+        "max_write": _WRITE_MAX_BYTES,
+        "time_gran": 1,
+        "max_pages": _WRITE_MAX_BYTES // 4096,
+    }
+    return struct.pack("<IIIIHHIIH34x", *fields.values())  # The remaining fields are zero.
+
+
+def _attributes_reply(size: int) -> bytes:
+    """Return a `struct fuse_attr_out` for a regular file of `size` bytes that belongs to root."""
+    fields = {
+        "attr_valid": _FOREVER_S,
+        "ino": 1,
+        "size": size,
+        "blocks": size // 512,
+        "mode": stat.S_IFREG | 0o600,
+        "nlink": 1,
+        "blksize": BLOCK_BYTES,
+    }
+    # Each `x` is a zero byte of a field that we do not need, such as a time or the owner.
+    return struct.pack("<Q8xQQQ36xII12xI4x", *fields.values())
 
 
 class BlockServer:
@@ -87,13 +120,23 @@ class BlockServer:
         self.size = size
         self.recording = False
         self.log: list[Entry] = []
+
         self._base: Blocks = {}
+        """The content with which the device starts."""
         self._over: Blocks = {}
+        """The blocks that were written or loaded since, which hide those of `_base`."""
         self._kept: dict[str, Blocks] = {}
+        """Snapshots of the device, by name."""
+
         self._watched: frozenset[int] = frozenset()
+        """The blocks in which crash images differ."""
         self._written: set[int] = set()
+        """The blocks that were overwritten in full since an image was loaded."""
         self._read: set[int] = set()
+        """The watched blocks that were read while they still had the image's content."""
+
         self._rejected: bytes | None = None
+        """A write that contains these bytes fails."""
 
     def reject(self, data: bytes | None) -> None:
         """Let each write that contains these bytes fail with EIO. None ends that."""
@@ -101,7 +144,8 @@ class BlockServer:
 
     def record(self) -> None:
         """Begin an empty log."""
-        self.recording, self.log = True, []
+        self.recording = True
+        self.log = []
 
     def mark(self, done: int) -> None:
         """Note in the log that `done` steps have returned."""
@@ -117,15 +161,19 @@ class BlockServer:
 
     def use(self, name: str) -> None:
         """Restore the content that `keep` saved under a name."""
-        self._base, self._over = self._kept[name], {}
+        self._base = self._kept[name]
+        self._over = {}
 
     def under(self, blocks: Blocks, watched: frozenset[int]) -> None:
         """Put blocks beneath all that is loaded from now on, and note reads of `watched` blocks."""
-        self._base, self._watched = {**self._base, **blocks}, watched
+        self._base = {**self._base, **blocks}
+        self._watched = watched
 
     def load(self, blocks: Blocks) -> None:
         """Replace all that was written by these blocks."""
-        self._over, self._written, self._read = dict(blocks), set(), set()
+        self._over = dict(blocks)
+        self._written = set()
+        self._read = set()
 
     def reads(self) -> frozenset[int]:
         """Return the watched blocks that were read since `load`, before anything overwrote them."""
@@ -140,8 +188,12 @@ class BlockServer:
         _, opcode, unique, *_ = _HEADER.unpack_from(request)
         if opcode in _NO_REPLY:
             return None
+
+        # A reply begins with its length, a negative errno or 0, and the request's id `unique`.
+        # A test injects a disk error by naming bytes that no write may contain.
         if opcode == _Opcode.WRITE and self._rejected and self._rejected in request:
             return _REPLY.pack(_REPLY.size, -errno.EIO, unique)
+
         body = self._answer(opcode, request[_HEADER.size :])
         if body is None:  # The kernel manages without the requests that we do not implement.
             return _REPLY.pack(_REPLY.size, -errno.ENOSYS, unique)
@@ -149,32 +201,31 @@ class BlockServer:
 
     def _answer(self, opcode: int, body: bytes) -> bytes | None:
         """Carry out a FUSE request. Return the body of its reply, or None if it is unknown."""
-        if opcode == _Opcode.READ:
-            _, offset, size, *_ = _RANGE.unpack_from(body)
-            return self.read(offset, size)
-        if opcode == _Opcode.WRITE:
-            _, offset, size, *_ = _RANGE.unpack_from(body)
-            self.write(offset, body[_RANGE.size : _RANGE.size + size])
-            return struct.pack("<II", size, 0)
-        if opcode == _Opcode.FSYNC:
-            if self.recording:
-                self.log.append(Flush())
-            return b""
-        if opcode == _Opcode.INIT:
-            _, minor = struct.unpack_from("<II", body)
-            flags = _ASYNC_READ | _BIG_WRITES | _MAX_PAGES
-            max_bytes, pages = _WRITE_MAX_BYTES, _WRITE_MAX_BYTES // 4096
-            version = (7, min(minor, _MINOR_MAX))
-            return _INIT.pack(*version, max_bytes, flags, 16, 12, max_bytes, 1, pages, 0, 0, 0, 0)
-        if opcode == _Opcode.GETATTR:
-            times, mode = (0,) * 6, 0o100600
-            numbers = (1, self.size, self.size // 512, *times, mode, 1, 0, 0, 0, BLOCK_BYTES, 0)
-            return _ATTRIBUTES.pack(_FOREVER_S, 0, 0, *numbers)
-        if opcode == _Opcode.OPEN:
-            return struct.pack("<QII", 1, _OPEN_DIRECT_IO, 0)
-        if opcode == _Opcode.STATFS:
-            return struct.pack("<5Q4I24x", 0, 0, 0, 0, 0, BLOCK_BYTES, 255, BLOCK_BYTES, 0)
-        return b"" if opcode in (_Opcode.FLUSH, _Opcode.RELEASE, _Opcode.DESTROY) else None
+        match opcode:
+            case _Opcode.READ:
+                _, offset, size, *_ = _RANGE.unpack_from(body)
+                return self.read(offset, size)
+            case _Opcode.WRITE:
+                _, offset, size, *_ = _RANGE.unpack_from(body)
+                self.write(offset, body[_RANGE.size : _RANGE.size + size])
+                return struct.pack("<I4x", size)
+            case _Opcode.FSYNC:  # The loop device turns each flush of the disk into an fsync.
+                if self.recording:
+                    self.log.append(Flush())
+                return b""
+            case _Opcode.INIT:
+                return _init_reply(body)
+            case _Opcode.GETATTR:
+                return _attributes_reply(self.size)
+            case _Opcode.OPEN:
+                file_handle = 1
+                return struct.pack("<QI4x", file_handle, _OPEN_DIRECT_IO)
+            case _Opcode.STATFS:  # Its counts of blocks and files are all zero.
+                name_max = 255
+                return struct.pack("<40xIII28x", BLOCK_BYTES, name_max, BLOCK_BYTES)
+            case _Opcode.FLUSH | _Opcode.RELEASE | _Opcode.DESTROY:  # FLUSH only reports a close.
+                return b""
+        return None
 
     def read(self, offset: int, size: int) -> bytes:
         """Return bytes of the file, and note which watched blocks they came from."""
@@ -183,19 +234,26 @@ class BlockServer:
         while offset < end:
             number, start = divmod(offset, BLOCK_BYTES)
             stop = min(BLOCK_BYTES, start + end - offset)
-            block = self._over.get(number) or self._base.get(number, OLD)
-            if number in self._watched and number not in self._written:
-                self._read.add(number)
+            # A block that was written or loaded hides the one with which the device started.
+            block = self._over.get(number) or self.block(number)
             chunks.append(block[start:stop])
             offset += stop - start
+
+            # The search needs to know on which blocks of a crash image a mount depends. A block
+            # that the mount itself has overwritten is not one of them.
+            if number in self._watched and number not in self._written:
+                self._read.add(number)
         return b"".join(chunks)
 
     def write(self, offset: int, data: bytes) -> None:
+        """Change bytes of the file, and log the write if a recording is under way."""
         written = Write(offset, data)
         if self.recording:
             self.log.append(written)
+
         parts = list(pieces(written))
         put(parts, self._over, self.block)
+        # Once a block is overwritten in full, reading it reveals nothing of the crash image.
         self._written.update(part.block for part in parts if len(part.data) == BLOCK_BYTES)
 
 
@@ -213,6 +271,7 @@ def serve(server: BlockServer, fuse_fd: int, driver: Connection) -> None:
                 if not _serve_kernel(server, fuse_fd):
                     return
                 continue
+
             try:
                 message = driver.recv()
             except EOFError:  # The driver has ended, so the kernel will soon unmount the file.
@@ -220,6 +279,9 @@ def serve(server: BlockServer, fuse_fd: int, driver: Connection) -> None:
                     return
                 waiting.unregister(ready)
                 continue
+
+            # The FUSE descriptor can be polled only after the mount. Any other message is a call
+            # of one of the server's methods.
             if message == "mounted":
                 mounted = True
                 waiting.register(fuse_fd, select.POLLIN)
@@ -276,8 +338,10 @@ class Device:
         if self._fuse_fd >= 0:
             os.close(self._fuse_fd)
         self._server.close()
+
+        still_running = (0, 0)
         deadline = time.monotonic() + _END_S
-        while os.waitpid(self._process, os.WNOHANG) == (0, 0):
+        while os.waitpid(self._process, os.WNOHANG) == still_running:
             if time.monotonic() > deadline:
                 os.kill(self._process, signal.SIGKILL)  # Users of the file now get errors.
                 os.waitpid(self._process, 0)

@@ -40,9 +40,14 @@ class Expectation:
 def _read(page: str) -> Iterator[tuple[str, tuple[Expectation, ...]]]:
     """Parse `handbook.txt`, and yield the title and the expectations of each section."""
     for part in re.split(r"(?m)^== ", page)[1:]:
-        title, *lines = re.sub(r"\|\n +", "| ", part).strip().splitlines()
-        cells = ([cell.strip() for cell in line.split("|")] for line in lines)
-        yield title, tuple(Expectation(text, name, tuple(states)) for text, name, *states in cells)
+        unwrapped = re.sub(r"\|\n +", "| ", part)  # A line that ends with a bar is continued.
+        title, *lines = unwrapped.strip().splitlines()
+
+        expectations = []
+        for line in lines:
+            text, program, *states = (cell.strip() for cell in line.split("|"))
+            expectations.append(Expectation(text, program, tuple(states)))
+        yield title, tuple(expectations)
 
 
 GROUPS = tuple(_read(Path(__file__).with_name("handbook.txt").read_text(encoding="utf-8")))
@@ -62,28 +67,32 @@ def portable(litmus: Litmus) -> list[str]:
 def tables(measured: Data) -> str:
     """Return the tables as Markdown, given the data of docs/reference/litmus.json."""
     seen_states = seen(measured)
-    systems = list(FILE_SYSTEMS)
+    headers = ["after a power cut", "steps", *FILE_SYSTEMS, "everywhere"]
+
     lines = []
     for title, expectations in GROUPS:
+        rows = [headers, ["---"] * len(headers)]
+        rows += [_cells(expectation, seen_states) for expectation in expectations]
         lines += [f"### {title}", ""]
-        lines.append(f"| after a power cut | steps | {' | '.join(systems)} | everywhere |")
-        lines.append("| --- " * (len(systems) + 3) + "|")
-        for expectation in expectations:
-            litmus = BY_NAME[expectation.program]
-            steps = " ".join(litmus.steps.split())
-            cells = [
-                _cell(expectation.broken_by(seen_states[expectation.program, system]))
-                for system in systems
-            ]
-            cells.append("no" if expectation.broken_by(portable(litmus)) else "yes")
-            link = f"[`{steps}`](../reference/litmus.md#{expectation.program})"
-            lines.append(f"| {expectation.text} | {link} | {' | '.join(cells)} |")
+        lines += [f"| {' | '.join(row)} |" for row in rows]
         lines.append("")
     return "\n".join(lines)
 
 
-def _cell(bad: list[str]) -> str:
-    return "kept" if not bad else "<br>".join(f"`{state or '(empty)'}`" for state in bad[:_SHOWN])
+def _cells(expectation: Expectation, seen_states: dict[tuple[str, str], list[str]]) -> list[str]:
+    """Return the row of an expectation: its text, its program, and where it holds."""
+    litmus = BY_NAME[expectation.program]
+    steps = " ".join(litmus.steps.split())
+    cells = [expectation.text, f"[`{steps}`](../reference/litmus.md#{expectation.program})"]
+
+    for system in FILE_SYSTEMS:
+        bad = expectation.broken_by(seen_states[expectation.program, system])
+        examples = [f"`{state or '(empty)'}`" for state in bad[:_SHOWN]]
+        cells.append("<br>".join(examples) or "kept")
+
+    holds_everywhere = not expectation.broken_by(portable(litmus))
+    cells.append("yes" if holds_everywhere else "no")
+    return cells
 
 
 def rewritten(handbook: str, measured: Data) -> str:

@@ -12,7 +12,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from multiprocessing.connection import Connection, Pipe, wait
 from pathlib import Path
-from typing import IO
+from typing import IO, NamedTuple
 
 from lychgate_conformance.powercut.state import CrashState
 from lychgate_dev.real_disks.filesystems import FileSystem, mkfs_of
@@ -20,6 +20,17 @@ from lychgate_tools.ui import ExitCode, UserError
 
 _END_S = 30
 _CAP_SYS_ADMIN = 21
+
+
+class Job(NamedTuple):
+    """The first message to a driver, which says what to test."""
+
+    system: FileSystem
+    place: str
+    """An empty directory for the driver's mounts."""
+    programs: list[str]
+    budget_s: float
+    seed: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,9 +73,13 @@ def missing(system: FileSystem) -> str:
 
 
 def _may_mount() -> bool:
+    """Tell whether this process has the capability CAP_SYS_ADMIN."""
     status = Path("/proc/self/status").read_text(encoding="ascii", errors="replace")
-    lines = [line.split() for line in status.splitlines() if line.startswith("CapEff:")]
-    return bool(lines) and bool(int(lines[0][1], 16) >> _CAP_SYS_ADMIN & 1)
+    for line in status.splitlines():
+        if line.startswith("CapEff:"):  # The effective capabilities are a hexadecimal bit mask.
+            capabilities = int(line.split()[1], 16)
+            return bool(capabilities & (1 << _CAP_SYS_ADMIN))
+    return False
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +92,9 @@ class DriverEnd:
 
 
 @contextmanager
-def _driver(system: FileSystem, *job: object) -> Iterator[tuple[Connection, IO[bytes]]]:
+def _driver(
+    system: FileSystem, programs: list[str], budget_s: float, seed: int
+) -> Iterator[tuple[Connection, IO[bytes]]]:
     """Start a driver, yield its connection and its stderr, and then end it.
 
     After SIGTERM the driver cleans up by itself. After SIGKILL the kernel does that.
@@ -93,7 +110,7 @@ def _driver(system: FileSystem, *job: object) -> Iterator[tuple[Connection, IO[b
         )
         try:
             theirs.close()
-            ours.send((system, place, *job))
+            ours.send(Job(system, place, programs, budget_s, seed))
             yield ours, stderr
         finally:
             child.terminate()
@@ -114,23 +131,35 @@ def run(
     """
     began = time.monotonic()
     with ExitStack() as cleanup:
-        drivers = {
-            system: cleanup.enter_context(_driver(system, programs, budget_s, seed))
-            for system in systems
-        }
+        drivers = {}
+        for system in systems:
+            connection, stderr = cleanup.enter_context(_driver(system, programs, budget_s, seed))
+            drivers[connection] = system, stderr
+
         while drivers:
-            ready = wait([connection for connection, _ in drivers.values()])
-            system = next(system for system in drivers if drivers[system][0] in ready)
-            connection, stderr = drivers[system]
-            try:
-                message = connection.recv()
-            except (EOFError, OSError):
-                stderr.seek(0)
-                last = stderr.read().decode(errors="replace").strip().rpartition("\n")[2]
-                message = ExitCode.FAULT, f"the driver ended early: {last}"
-            if not isinstance(message, VariantResult):
-                del drivers[system]
-                code, why = message
-                error = UserError(f"litmus on {system.name}: {why}", code) if code else None
-                message = DriverEnd(time.monotonic() - began, error)
-            yield system, message
+            ready = wait(list(drivers))
+            connection = next(connection for connection in drivers if connection in ready)
+            system, stderr = drivers[connection]
+            message = _receive(connection, stderr)
+            if isinstance(message, VariantResult):
+                yield system, message
+                continue
+
+            # The last message of a driver is an exit code with its reason.
+            del drivers[connection]
+            code, why = message
+            error = None
+            if code != ExitCode.OK:
+                error = UserError(f"litmus on {system.name}: {why}", code)
+            yield system, DriverEnd(time.monotonic() - began, error)
+
+
+def _receive(connection: Connection, stderr: IO[bytes]) -> VariantResult | tuple[ExitCode, str]:
+    """Return a driver's next message. If the driver has died, return an exit code and a reason."""
+    try:
+        message: VariantResult | tuple[ExitCode, str] = connection.recv()
+    except (EOFError, OSError):
+        stderr.seek(0)
+        last_line = stderr.read().decode(errors="replace").strip().rpartition("\n")[2]
+        return ExitCode.FAULT, f"the driver ended early: {last_line}"
+    return message

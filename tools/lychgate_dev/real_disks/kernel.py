@@ -9,6 +9,7 @@ import ctypes
 import errno
 import fcntl
 import os
+import stat
 import struct
 
 RDONLY = 1
@@ -23,6 +24,9 @@ _LOOP_CONFIGURE = 0x4C0A
 _LOOP_MAJOR = 7
 _LO_AUTOCLEAR = 4
 _LO_DIRECT_IO = 16
+_LOOP_CONFIG_BYTES = 304
+_LOOP_CONFIG_FD_OFFSET = 0
+_LOOP_CONFIG_FLAGS_OFFSET = 60
 _LOOP_TRIES = 20
 _BLKFLSBUF = 0x1261
 
@@ -95,7 +99,7 @@ class Loop:
         try:
             for tries_left in reversed(range(_LOOP_TRIES)):
                 number = fcntl.ioctl(control, _LOOP_CTL_GET_FREE)
-                os.mknod(node, 0o600 | 0o060000, os.makedev(_LOOP_MAJOR, number))
+                os.mknod(node, stat.S_IFBLK | 0o600, os.makedev(_LOOP_MAJOR, number))
                 try:
                     self._attach(backing)
                     return
@@ -108,12 +112,16 @@ class Loop:
             os.close(control)
 
     def _attach(self, backing: str) -> None:
+        """Open the loop device, and let it keep its blocks in the file `backing`."""
         self._fd = os.open(self.node, os.O_RDWR | os.O_CLOEXEC)
         file = os.open(backing, os.O_RDWR | os.O_CLOEXEC)
         try:
-            info = bytearray(232)  # This is a struct loop_info64.
-            struct.pack_into("<I", info, 52, _LO_AUTOCLEAR | _LO_DIRECT_IO)
-            fcntl.ioctl(self._fd, _LOOP_CONFIGURE, struct.pack("<II", file, 0) + info + bytes(64))
+            # The device detaches at its last close, and bypasses the page cache of the file.
+            flags = _LO_AUTOCLEAR | _LO_DIRECT_IO
+            config = bytearray(_LOOP_CONFIG_BYTES)  # See `struct loop_config` in <linux/loop.h>.
+            struct.pack_into("<I", config, _LOOP_CONFIG_FD_OFFSET, file)
+            struct.pack_into("<I", config, _LOOP_CONFIG_FLAGS_OFFSET, flags)
+            fcntl.ioctl(self._fd, _LOOP_CONFIGURE, bytes(config))
         finally:
             os.close(file)
 

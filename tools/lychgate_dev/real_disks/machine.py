@@ -13,11 +13,15 @@ from lychgate_dev.real_disks.filesystems import FileSystem, run_mkfs
 from lychgate_dev.real_disks.fuse import BlockServer, Device
 from lychgate_tools.litmus.program import Litmus
 
+FRESH_FROM_MKFS = "made"
+"""The name of the device's snapshot that has an empty file system."""
+
 
 class LoopDisk:
     """A file system that can be mounted, recorded, and reset to any crash image."""
 
     def __init__(self, system: FileSystem, place: Path) -> None:
+        """Set up a loop device that logs its writes, in the empty directory `place`."""
         self.system = system
         self.place = place
         self.mounted_at = place / "mnt"
@@ -25,12 +29,16 @@ class LoopDisk:
         self._cleanup = ExitStack()
         self._cleanup.callback(self.device.end)
         self._cleanup.callback(_remove, place)
+
         try:
+            # Our files lie on a tmpfs in a private namespace, so they vanish with this process.
             kernel.own_mounts()
             kernel.mount("lychgate-litmus", str(place), "tmpfs", 0, "size=1m")
             self._cleanup.callback(_unmount, place)
             (place / "disk").touch()
             self.mounted_at.mkdir()
+
+            # FUSE serves the file `disk`, and the loop device makes a block device of that file.
             self.device.mount(str(place / "disk"))
             self._cleanup.callback(_unmount, place / "disk")
             self.loop = kernel.Loop(str(place / "disk"), str(place / "loop"))
@@ -48,7 +56,7 @@ class LoopDisk:
         if process.returncode != 0:
             raise RuntimeError(f"{self.system.mkfs[0]} failed: {process.stderr.strip()[-300:]}")
         self.loop.forget_cache()
-        self.device.ask(BlockServer.keep, "made")
+        self.device.ask(BlockServer.keep, FRESH_FROM_MKFS)
 
     @contextmanager
     def mounted(self, flags: int = 0) -> Iterator[Path]:
@@ -62,21 +70,24 @@ class LoopDisk:
             self.loop.forget_cache()
 
     def record(self, litmus: Litmus, variant: str, seed: int) -> list[Entry]:
-        """Run a program on the content that was kept under its name, and return the block log."""
+        """Run a program on the device's snapshot of the same name, and return the block log."""
         self.device.ask(BlockServer.use, litmus.name)
         self.device.ask(BlockServer.record)
-        with self.mounted() as root:
-            with closing(real.MountedDirectory(root)) as directory:
-                between = real.between(variant, self.system, f"{seed} {litmus.name}")
-                directory.other_fsync()  # This flushes what the mount itself has written.
-                directory.sync_all()
-                self.device.ask(BlockServer.mark, 0)
-                for done, step in enumerate(litmus.program(), 1):
-                    directory.take(step)
-                    self.device.ask(BlockServer.mark, done)
-                    between(directory)
-                directory.sync_all()
-                return self.device.ask(BlockServer.end_log)
+        force_write_back = real.between(variant, self.system, f"{seed} {litmus.name}")
+
+        with self.mounted() as root, closing(real.MountedDirectory(root)) as directory:
+            directory.other_fsync()  # This flushes what the mount itself has written.
+            directory.sync_all()
+
+            # The marks in the log say how many steps had returned at the time of each write.
+            self.device.ask(BlockServer.mark, 0)
+            for steps_done, step in enumerate(litmus.program(), 1):
+                directory.take(step)
+                self.device.ask(BlockServer.mark, steps_done)
+                force_write_back(directory)
+
+            directory.sync_all()  # The log must also have the writes that are still in the cache.
+            return self.device.ask(BlockServer.end_log)
 
     def state(self, blocks: Blocks) -> CrashState | str:
         """Return the files in an image, or the reason why the file system cannot read it."""

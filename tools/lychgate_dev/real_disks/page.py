@@ -17,7 +17,7 @@ from typing import Any
 
 from lychgate_dev.real_disks.blocklog import WriteBounds
 from lychgate_dev.real_disks.filesystems import mkfs_version
-from lychgate_dev.real_disks.report import EMPTY, HEADERS, SystemRun, bound, rows
+from lychgate_dev.real_disks.report import EMPTY, SystemRun, bound, counts
 
 Data = dict[str, Any]
 
@@ -44,21 +44,21 @@ cut may leave, mounted them, and read their files.
 
 def data(runs: Sequence[SystemRun], bounds: WriteBounds) -> Data:
     """Return everything that was seen in these runs, in the form of litmus.json."""
-    tools = dict.fromkeys(mkfs_version(run.system) for run in runs)
-    kernel = os.uname()
     programs: dict[str, Any] = {}
     for run in runs:
         for verdict in run.verdicts:
             litmus = verdict.litmus
-            entry = programs.setdefault(
-                litmus.name, {"files": litmus.files, "steps": litmus.steps, "seen": {}}
-            )
-            entry["seen"][run.system.name] = sorted(verdict.seen)
+            if litmus.name not in programs:
+                programs[litmus.name] = {"files": litmus.files, "steps": litmus.steps, "seen": {}}
+            programs[litmus.name]["seen"][run.system.name] = sorted(verdict.seen)
+
+    tools = dict.fromkeys(mkfs_version(run.system) for run in runs)
+    uname = os.uname()
+    kernel = f"{uname.sysname} {_plain(uname.release)}, {uname.machine}"
     return {
-        "measured": f"Measured on {time.strftime('%Y-%m-%d')}: {kernel.sysname} "
-        f"{_plain(kernel.release)}, {kernel.machine}; {', '.join(tools)}.",
+        "measured": f"Measured on {time.strftime('%Y-%m-%d')}: {kernel}; {', '.join(tools)}.",
         "bound": bound(bounds),
-        "file_systems": [dict(zip(HEADERS, row, strict=True)) for row in rows(runs)],
+        "file_systems": [counts(run) for run in runs],
         "programs": programs,
     }
 
@@ -98,19 +98,12 @@ def render(measured: Mapping[str, Any], shown: Iterable[str]) -> str:
     """Return the text of the page, with the programs that `shown` names."""
     lines = [_INTRODUCTION, measured["measured"], "", _row(_COLUMNS), _row(["---"] * len(_COLUMNS))]
     for system in measured["file_systems"]:
-        lines.append(
-            _row(
-                [
-                    f"{system[column]:,}" if column != "file system" else system[column]
-                    for column in _COLUMNS
-                ]
-            )
-        )
-    lines += ["", measured["bound"], "", "## Programs", ""]
-    lines += [
-        "Each entry shows the files at the start, the steps, and the states that were left.",
-        "",
-    ]
+        name, *counts = (system[column] for column in _COLUMNS)
+        lines.append(_row([name, *(f"{count:,}" for count in counts)]))
+    lines += ["", measured["bound"], ""]
+
+    legend = "Each entry shows the files at the start, the steps, and the states that were left."
+    lines += ["## Programs", "", legend, ""]
     for name in shown:
         if name in measured["programs"]:
             lines += _section(name, measured["programs"][name])
@@ -127,9 +120,11 @@ def _section(name: str, program: Mapping[str, Any]) -> Iterator[str]:
     yield ""
     yield f"`{program['files'] or EMPTY}` → `{' '.join(program['steps'].split())}`"
     yield ""
+
     systems: dict[tuple[str, ...], list[str]] = {}
     for system, states in program["seen"].items():
         systems.setdefault(tuple(states), []).append(system)
     for states, names in systems.items():
-        yield f"- {', '.join(names)}: {' · '.join(f'`{state or EMPTY}`' for state in states)}"
+        quoted = [f"`{state or EMPTY}`" for state in states]
+        yield f"- {', '.join(names)}: {' · '.join(quoted)}"
     yield ""

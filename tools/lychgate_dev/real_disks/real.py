@@ -71,12 +71,18 @@ def between(variant: str, system: FileSystem, seed: str) -> Callable[[MountedDir
         actions["commit"] = MountedDirectory.commit
     if variant in actions:
         return actions[variant]
+
+    # The remaining variants, "mixed-1" and "mixed-2", choose anew after each step.
     rng = random.Random(f"{seed} {variant}")
-    choices: list[Callable[[MountedDirectory], None]] = [
-        *actions.values(),
-        lambda directory: directory.write_back(lambda: rng.random() < 0.5),
-    ]
-    return lambda directory: rng.choice(choices)(directory)
+
+    def write_back_some_files(directory: MountedDirectory) -> None:
+        directory.write_back(lambda: rng.random() < 0.5)
+
+    def take_random_action(directory: MountedDirectory) -> None:
+        action = rng.choice([*actions.values(), write_back_some_files])
+        action(directory)
+
+    return take_random_action
 
 
 def set_up(directory: MountedDirectory, start: CrashState) -> None:
@@ -90,8 +96,9 @@ def set_up(directory: MountedDirectory, start: CrashState) -> None:
 
 def read(root: Path) -> CrashState:
     """Return all files below `root`. Raise OSError if the file system cannot read them."""
-    found: dict[str, tuple[Content, int]] = {}
-    todo = [""]
+    contents: dict[str, Content] = {}
+    inodes: dict[str, int] = {}
+    todo = [""]  # These directories are still to be read, and "" is the root.
     while todo:
         prefix = todo.pop()
         with os.scandir(root / prefix) as entries:
@@ -99,12 +106,14 @@ def read(root: Path) -> CrashState:
                 path = prefix + entry.name
                 if path in _NOT_OURS:
                     continue
-                found[path] = (_content(entry), entry.inode())
+                contents[path] = _content(entry)
+                inodes[path] = entry.inode()
                 if entry.is_dir(follow_symlinks=False):
                     todo.append(f"{path}/")
-    paths = tuple(sorted(found))
-    groups = groups_of(found[path][1] for path in paths)
-    return CrashState(paths, tuple(found[path][0] for path in paths), groups)
+
+    paths = tuple(sorted(contents))
+    hard_links = groups_of(inodes[path] for path in paths)
+    return CrashState(paths, tuple(contents[path] for path in paths), hard_links)
 
 
 def _content(entry: os.DirEntry[str]) -> Content:

@@ -36,35 +36,22 @@ class SystemRun:
         return [(verdict, forbidden) for verdict in self.verdicts for forbidden in verdict.outside]
 
 
-HEADERS = (
-    "file system",
-    "programs",
-    "images",
-    "mounts",
-    "mounts/s",
-    "seen",
-    "modelled",
-    "never seen",
-    "outside",
-    "untried",
-    "time",
-)
-
-
-def rows(runs: Sequence[SystemRun]) -> list[tuple[object, ...]]:
-    """Return one row of counts for each file system."""
-    return [
-        (
-            run.system.name,
-            len(run.verdicts),
-            run.total("images"),
-            run.total("mounts"),
-            round(run.total("mounts") / run.seconds) if run.seconds else 0,
-            *(run.total(field) for field in ("seen", "modelled", "unseen", "outside", "untried")),
-            seconds(run.seconds),
-        )
-        for run in runs
-    ]
+def counts(run: SystemRun) -> dict[str, object]:
+    """Return the totals of one file system, under the names that they have in litmus.json."""
+    mounts = run.total("mounts")
+    return {
+        "file system": run.system.name,
+        "programs": len(run.verdicts),
+        "images": run.total("images"),
+        "mounts": mounts,
+        "mounts/s": round(mounts / run.seconds) if run.seconds else 0,
+        "seen": run.total("seen"),
+        "modelled": run.total("modelled"),
+        "never seen": run.total("unseen"),
+        "outside": run.total("outside"),
+        "untried": run.total("untried"),
+        "time": seconds(run.seconds),
+    }
 
 
 def bound(bounds: WriteBounds) -> str:
@@ -113,6 +100,7 @@ def _limits(runs: Sequence[SystemRun], absent: Mapping[str, str]) -> list[tuple[
 
 
 def _last_line(runs: Sequence[SystemRun], bounds: WriteBounds, absent: Mapping[str, str]) -> str:
+    """Return the verdict. `absent` names the file systems that could not be tested."""
     outside = sum(len(run.outside) for run in runs)
     if outside:
         return ui.verdict(Status.FAILED, f"{counted(outside, 'real state')} outside the models")
@@ -127,16 +115,15 @@ def _last_line(runs: Sequence[SystemRun], bounds: WriteBounds, absent: Mapping[s
 
 def _outside(system: FileSystem, verdict: LitmusVerdict, forbidden: Outside) -> list[str]:
     """Return the lines that report a real state which a file-system model forbids."""
-    program, done = verdict.litmus, forbidden.steps_done
-    headline = (
-        f"OUTSIDE {forbidden.model}: {program.name} on {system.name}: {forbidden.state or EMPTY}"
-    )
+    program = verdict.litmus
+    state = forbidden.state or EMPTY
+    headline = f"OUTSIDE {forbidden.model}: {program.name} on {system.name}: {state}"
+    moment = f"after step {forbidden.steps_done} of {len(program.program())} had returned"
     return [
         colour(headline, "bad"),
         f"  start    {program.files or EMPTY}",
         f"  program  {program.steps}",
-        f"  crash    after step {done} of {len(program.program())} had returned; "
-        f"{forbidden.variant}",
+        f"  crash    {moment}; {forbidden.variant}",
         f"  kept     {forbidden.writes_kept}",
         f"  model    {' | '.join(state or EMPTY for state in forbidden.allowed)}",
     ]
@@ -148,12 +135,14 @@ EMPTY = "(empty)"
 def details(verdict: LitmusVerdict) -> str:
     """List the states of one program on one file system: those seen, and those only modelled."""
     seen = " | ".join(sorted(state or EMPTY for state in verdict.seen))
+    listing = f"{verdict.litmus.name} on {verdict.system.name}: {seen}"
+
     unseen = sorted(state or EMPTY for state in verdict.unseen)
-    more = f" | and {len(unseen) - _UNSEEN_MAX} more" if len(unseen) > _UNSEEN_MAX else ""
-    lines = [f"{verdict.litmus.name} on {verdict.system.name}: {seen}"]
     if unseen:
-        lines.append(f"  never seen: {' | '.join(unseen[:_UNSEEN_MAX])}{more}")
-    return "\n".join(lines)
+        listing += f"\n  never seen: {' | '.join(unseen[:_UNSEEN_MAX])}"
+    if len(unseen) > _UNSEEN_MAX:
+        listing += f" | and {len(unseen) - _UNSEEN_MAX} more"
+    return listing
 
 
 def to_json(runs: Sequence[SystemRun], bounds: WriteBounds, exit_code: int) -> dict[str, Any]:

@@ -31,11 +31,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
+    """Build the site, and fail if Sphinx gives a warning or a link is broken."""
     target: Path = args.directory
     _prepare(target)
+
     print("building the site with Sphinx", file=sys.stderr, flush=True)
     problems = _run_sphinx(target) + broken(target)
     pages = len(list(target.rglob("*.html")))
+
     if args.json:
         print_json({"directory": str(target), "pages": pages, "problems": problems})
     else:
@@ -70,9 +73,11 @@ def _run_sphinx(target: Path) -> list[str]:
             path = Path(sources, name)
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(text, encoding="utf-8")
+
         command = [sys.executable, "-m", "sphinx", "--fail-on-warning", "--quiet", "--no-color"]
         command += ["--conf-dir", str(Path(__file__).parent), "--doctree-dir", f"{sources}/.trees"]
         sphinx = subprocess.run([*command, sources, str(target)], stderr=subprocess.PIPE, text=True)
+
     if sphinx.returncode == 0:
         return []
     messages = sphinx.stderr.replace(f"{sources}/", "").splitlines()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from typing import Any
+from typing import Any, ClassVar
 
 from pygments import token
 from pygments.lexer import RegexLexer
@@ -38,7 +38,7 @@ html_copy_source = html_show_copyright = False
 class TlaLexer(RegexLexer):  # type: ignore[misc]  # Pygments has no type annotations.
     """A lexer for TLA+, which Pygments lacks."""
 
-    tokens = {
+    tokens: ClassVar = {
         "root": [
             (r"\\\*.*|\(\*[\s\S]*?\*\)", token.Comment),
             (r'"[^"\n]*"', token.String),

@@ -23,6 +23,7 @@ def table(measured: Path) -> str:
     """Return the table of the crash handbook as HTML that the reader can filter."""
     seen_states = seen(read(measured))
     heads = "".join(f'<th scope="col">{name}</th>' for name in (*_SYSTEMS.values(), _EVERYWHERE))
+
     rows = []
     for title, expectations in GROUPS:
         rows.append(f'<tbody><tr><th colspan="5" scope="rowgroup">{escape(title)}</th></tr>')
@@ -30,6 +31,7 @@ def table(measured: Path) -> str:
             cells = "".join(_cells(expected, seen_states))
             rows.append(f'<tr class="row"><th scope="row">{escape(expected.text)}</th>{cells}</tr>')
         rows.append("</tbody>")
+
     return f"""
 <p>Each row is something that programs rely on after a power cut. Click a cell to see the
 smallest program, and what was left of its files on a real kernel. In the first three columns,
@@ -58,18 +60,17 @@ def _cells(
     """Yield a table cell for each file system, with its verdict and a popover of crash states."""
     program = next(litmus for litmus in LITMUS if litmus.name == expectation.program)
     found = {label: seen_states[expectation.program, name] for name, label in _SYSTEMS.items()}
-    for system, states in [*found.items(), (_EVERYWHERE, portable(program))]:
+    found[_EVERYWHERE] = portable(program)  # This column comes from a model, and is not measured.
+
+    calls = ""
+    for step in program.steps.split(";"):
+        calls += f"<li><code>{escape(in_words(step))}</code></li>"
+
+    for system, states in found.items():
         bad = expectation.broken_by(states)
-        popover_id = f"{expectation.program}-{re.sub('[^a-z0-9]', '', system.lower())}"
         tone, verdict = ("bad", "✗ may break") if bad else ("good", "✓ holds")
-        calls = "".join(
-            f"<li><code>{escape(in_words(step))}</code></li>" for step in program.steps.split(";")
-        )
-        states_left = "".join(
-            f'<li class="{"bad" if state in bad else "good"}">{"✗" if state in bad else "✓"} '
-            f"{escape(describe_state(state))}</li>"
-            for state in sorted(states, key=lambda state: state not in bad)
-        )
+        states_left = _list_items(states, bad)
+        popover_id = f"{expectation.program}-{re.sub('[^a-z0-9]', '', system.lower())}"
         source = "the model allows" if system == _EVERYWHERE else "a real kernel has left"
         yield f"""<td>
 <button type="button" class="{tone}" popovertarget="{popover_id}">{verdict}</button>
@@ -78,6 +79,15 @@ def _cells(
 <p><strong class="bad">⚡ The power fails.</strong> On {escape(system)}, {source} these states:</p>
 <ul>{states_left}</ul><p>Try it: <code>./dev litmus {expectation.program}</code> ·
 <a href="docs/reference/litmus.html#{expectation.program}">evidence</a></p></div></td>"""
+
+
+def _list_items(states: list[str], bad: list[str]) -> str:
+    """Return an HTML list item for each crash state, with the bad ones first."""
+    items = [f'<li class="bad">✗ {escape(describe_state(state))}</li>' for state in bad]
+    for state in states:
+        if state not in bad:
+            items.append(f'<li class="good">✓ {escape(describe_state(state))}</li>')
+    return "".join(items)
 
 
 _BYTES = {"a": "old", "b": "new", "c": "newer", ".": "NUL", "w": "old", "z": "foreign"}
@@ -91,12 +101,12 @@ def describe_state(state: str) -> str:
         runs = re.findall(r"(\d+)([a-z.])", content)
         if not equals:
             files.append(f"{name}: a directory")
-        elif content and not runs:
+        elif content and not runs:  # `g=f` is a hard link.
             files.append(f"{name}: another name of {content}")
         else:
-            phrases = [
-                f"{count} {_BYTES.get(letter, letter)} byte{'s' * (count != '1')}"
-                for count, letter in runs
-            ]
+            phrases = []
+            for count, letter in runs:
+                unit = "byte" if count == "1" else "bytes"
+                phrases.append(f"{count} {_BYTES.get(letter, letter)} {unit}")
             files.append(f"{name}: {', '.join(phrases) or 'empty'}")
     return "; ".join(files) or "no file"

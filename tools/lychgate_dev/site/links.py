@@ -22,25 +22,36 @@ class _PageLinks(HTMLParser):
         self.feed(path.read_text(encoding="utf-8"))
 
     def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
+        """Note the id of an element, and what it links to or loads."""
         values = dict(attrs)
-        if (name := values.get("id")) is not None:
+        name = values.get("id")
+        if name is not None:
             self.ids.add(name)
+
         target = values.get("href" if tag in ("a", "link") else "src")
-        if target is not None:
-            (self.links if tag == "a" else self.resources).append(target)
+        if target is None:
+            return
+        if tag == "a":
+            self.links.append(target)
+        else:
+            self.resources.append(target)
 
 
 def broken(directory: Path) -> list[str]:
     """Return a message for each link without a target, and for each resource from the network."""
     pages = {path.resolve(): _PageLinks(path) for path in sorted(directory.rglob("*.html"))}
+
     problems = []
     for path, page in pages.items():
         name = path.relative_to(directory.resolve())
         for target in [*page.links, *page.resources]:
-            if re.match(r"[a-z][a-z0-9+.-]*:", target):
+            has_scheme = re.match(r"[a-z][a-z0-9+.-]*:", target)
+            if has_scheme:
                 if target in page.resources:
                     problems.append(f"{name}: {target} would be loaded from the network")
                 continue
+
+            # A local target is FILE?QUERY#FRAGMENT. Without a file, it means the page itself.
             where, _, fragment = target.partition("#")
             where = where.partition("?")[0]
             linked = (path.parent / unquote(where)).resolve() if where else path

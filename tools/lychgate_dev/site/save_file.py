@@ -36,17 +36,23 @@ def page() -> str:
 
 @cache
 def outcomes() -> dict[str, str]:
-    """Map each order of calls to four digits: for any POSIX file system, ext4, XFS and Btrfs."""
+    """Say what a power cut may leave after each order of calls, such as "wr" for write and rename.
+
+    A value has one hexadecimal digit each for any POSIX file system, ext4, XFS and Btrfs. The four
+    bits of a digit say whether the file may be new, old, empty or damaged.
+    """
     models = [PORTABLE, *FILE_SYSTEMS.values()]
     found = {}
     for count in range(len(CALLS) + 1):
         for order in permutations(CALLS, count):
             disk = _after(order)
-            states_by_model = (Moment(disk, model).states() for model in models)
-            digits = (
-                sum({_bit(state.get("config")) for state in states}) for states in states_by_model
-            )
-            found["".join(order)] = "".join(f"{digit:x}" for digit in digits)
+            digits = ""
+            for model in models:
+                bits = 0
+                for state in Moment(disk, model).states():
+                    bits |= _bit(state.get("config"))
+                digits += f"{bits:x}"
+            found["".join(order)] = digits
     return found
 
 
@@ -59,8 +65,10 @@ def _after(order: tuple[str, ...]) -> Recorder:
             disk.write(new.number, 0, NEW)
         elif call == "r":
             disk.rename(ROOT, "config.new", ROOT, "config")
+        elif call == "f":
+            disk.sync(Scope.FILE, new.number)
         else:
-            disk.sync(*((Scope.FILE, new.number) if call == "f" else (Scope.DIR, ROOT)))
+            disk.sync(Scope.DIR, ROOT)
     return disk
 
 

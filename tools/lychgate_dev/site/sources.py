@@ -44,8 +44,10 @@ _ABOUT_LESSONS = (
 
 def site_sources() -> dict[str, str]:
     """Return the text of every file that Sphinx reads, by its relative path."""
+    # The pages gain what GitHub cannot show: interactive chapters, docstrings and a sidebar.
     pages = _read(_PAGES)
-    pages |= {f"{markdown.FOLDER}/{chapter.name}.md": _chapter(chapter) for chapter in chapters()}
+    for chapter in chapters():
+        pages[f"{markdown.FOLDER}/{chapter.name}.md"] = _chapter(chapter)
     for name, text in _read(["docs/reference/api*.md"]).items():
         pages[name] = API_ENTRY.sub(lambda entry: _autodoc(*entry.groups()), text)
     pages["README.md"] += _navigation(pages["docs/README.md"])
@@ -53,6 +55,7 @@ def site_sources() -> dict[str, str]:
     files = _read(["docs/**/*.svg"]) | _teaching_pages()
     for name, text in pages.items():
         files |= _with_linked_files(name, text)
+
     own_style = Path(__file__).with_name("widgets.css").read_text(encoding="utf-8")
     files["static/widgets.css"] = render.STYLE + html.STYLE + own_style
     return files
@@ -102,6 +105,7 @@ def _navigation(index: str) -> str:
         names = re.findall(r"\]\(([\w-]+/[\w-]+)\.md\)", section)
         groups[section.partition("\n")[0]] = [f"docs/{name}" for name in names]
 
+    # Add the pages that exist only on the site, or that the pattern above does not find.
     overview_and_chapters = [f"{markdown.FOLDER}/README", f"{markdown.FOLDER}/*"]
     groups["Tutorials"].insert(1, "save-a-file")
     groups["Tutorials"].append("lessons")
@@ -110,10 +114,12 @@ def _navigation(index: str) -> str:
     groups["Specification"] = ["spec/README", "spec/*/README"]
     for_maintainers = groups.pop("For maintainers")  # This group comes last.
     groups["For maintainers"] = ["CONTRIBUTING", *for_maintainers, "model_tests/README"]
-    return "".join(
-        _directive("toctree", "\n".join([f":caption: {title}", ":hidden:", ":glob:", "", *names]))
-        for title, names in groups.items()
-    )
+
+    sidebar = ""
+    for title, names in groups.items():
+        lines = [f":caption: {title}", ":hidden:", ":glob:", "", *names]
+        sidebar += _directive("toctree", "\n".join(lines))
+    return sidebar
 
 
 def _teaching_pages() -> dict[str, str]:
@@ -135,15 +141,19 @@ def _teaching_pages() -> dict[str, str]:
 
 def _with_linked_files(name: str, text: str) -> dict[str, str]:
     """Return a page, and one more for each source file to which it links. Adjust its links."""
-    folder, pages = (ROOT / name).parent, {}
+    folder = (ROOT / name).parent
+    pages = {}
 
     def relink(link: re.Match[str]) -> str:
-        path = (folder / link[1]).resolve()
+        """Point the `](FILE#ANCHOR)` of a link into the site. A source file gets a new page."""
+        file, anchor = link.groups(default="")
+        path = (folder / file).resolve()
         if path.suffix == ".svg" or not path.exists():  # Sphinx reports a missing target.
             return link[0]
+
         target = _name_in_site(os.path.relpath(path, ROOT))
         if path.suffix == ".md":
-            return f"](/{target}{link[2] or ''})"
+            return f"](/{target}{anchor})"
         pages[target] = _source_page(path)
         return f"](/{target})"
 
@@ -169,4 +179,6 @@ def _source_page(path: Path) -> str:
     else:
         text = ":linenos:\n\n" + path.read_text(encoding="utf-8")
     block = _directive("code-block", text, _LEXERS.get(path.suffix, "none"))
+
+    # The front matter tells Sphinx that the page belongs in neither the sidebar nor the search.
     return f"---\norphan: true\nno-search: true\n---\n# `{path.relative_to(ROOT)}`\n{block}"

@@ -87,7 +87,7 @@ class Durable(DurableCalls):
             raise ValueError("a prefix is the start of a file name")
         self.directory = os.path.abspath(path)
         self.frequency = fsync_frequency
-        self.unsure: set[str] = set()
+        self.unsure: set[str] = set()  # The last change of these files has failed.
         self.make_directory()
         self.tasks, self.dead = (self.file(prefix + name) for name in ("tasks", "dead"))
         self.lock = self.file(prefix + "lock")
@@ -168,7 +168,11 @@ class Durable(DurableCalls):
 
     @contextmanager
     def changing(self, file: str) -> Iterator[None]:
-        """Hold the lock for a change. If the previous change failed, rewrite the file first."""
+        """Hold the lock for a change. If the previous change failed, rewrite the file first.
+
+        A file stays in `unsure` if the block raises. After a failed fsync, the cache may show data
+        that the disk will never get, and only a new copy makes that data durable.
+        """
         with self.locked():
             if file in self.unsure:
                 self.replace(file, self.rows(file))
