@@ -48,6 +48,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
+    """Run the suite on the chosen stores and old releases, and print or write the results."""
+    # The user names a store without its package, as in `diskcache_store:Full`.
     known = {spec(store).rpartition(".")[2]: spec(store) for store in all_stores()}
     known |= {release: release for release in RELEASES}
     wanted = [named("store", name, known) for name in args.store or known]
@@ -60,7 +62,8 @@ def run(args: argparse.Namespace) -> int:
             progress.update(len(data), measured.spec.removeprefix("examples.third_party."))
 
     if args.write is not None:
-        page.write(Path(args.write), page.read(Path(args.write)) | data)
+        path = Path(args.write)
+        page.write(path, page.read(path) | data)  # The other stores keep their earlier results.
     if args.json:
         print_json({"stores": [asdict(measured) for measured in data.values()]})
     else:
@@ -96,7 +99,7 @@ def _available(names: list[str]) -> list[str]:
     available = []
     missing = set()
     for name in names:
-        if name in RELEASES:
+        if name in RELEASES:  # We install an old release ourselves, so it only needs its server.
             if PostgresServer.missing():
                 missing.add("PostgreSQL")
                 continue

@@ -66,10 +66,10 @@ def read(page: Path) -> dict[str, Measured]:
 
 def _measured(values: dict[str, Any]) -> Measured:
     """Rebuild a `Measured` from the result of `asdict`."""
-    outcomes = {
-        kind: Outcome(**fields | {"bug": fields["bug"] and Bug(**fields["bug"])})
-        for kind, fields in values["outcomes"].items()
-    }
+    outcomes = {}
+    for kind, fields in values["outcomes"].items():
+        bug = Bug(**fields["bug"]) if fields["bug"] else None
+        outcomes[kind] = Outcome(**{**fields, "bug": bug})
     return Measured(values["spec"], values["version"], values["environment"], outcomes)
 
 
@@ -133,25 +133,32 @@ def _store_parts(stores: Sequence[Measured]) -> Iterator[str]:
     """Yield the Markdown blocks: the table of results, the findings, and the adapters."""
     yield "## Other stores"
     yield _READING
-    rows = (
-        (_peer(store).name, store.version, _setting(store), *(_cell(store, kind) for kind in KINDS))
-        for store in stores
-    )
+
+    rows = []
+    for store in stores:
+        results = [_cell(store, kind) for kind in KINDS]
+        rows.append([_peer(store).name, store.version, _setting(store), *results])
     yield _table(("store", "version", "setting", *KINDS.values()), rows)
+
     environments = dict.fromkeys(store.environment for store in stores)
     yield f"The stores were measured on {', and on '.join(environments)}."
     names = {store.spec for store in stores}
-    if others := [name for name in map(spec, all_stores()) if name not in names]:
+    others = [name for name in map(spec, all_stores()) if name not in names]
+    if others:
         listed = ", ".join(f"`{name.rpartition('.')[2]}`" for name in others)
         yield (
             f"These adapters have not been measured with the present suite: {listed}. "
             "`./dev results --store NAME` measures one."
         )
+
+    # One project may appear with several settings, which share a heading and a row of adapters.
     yield "Each run ended at its first finding, which is shown below."
     for name, settings in groupby(stores, lambda store: _peer(store).name):
-        if lines := [line for store in settings for line in _findings(store)]:
+        lines = [line for store in settings for line in _findings(store)]
+        if lines:
             yield f"### {name}"
             yield "\n".join(lines)
+
     yield _ADAPTERS
     adapters = dict.fromkeys((peer.name, peer.mapping, peer.limits) for peer in map(_peer, stores))
     yield _table(("store", "calls", "limits"), adapters)
@@ -176,6 +183,7 @@ def _cell(store: Measured, kind: str) -> str:
     """Return the result of one store and kind of fault, with a link to its finding."""
     outcome = store.outcomes[kind]
     if bug := outcome.bug:
+        # GitHub makes this anchor from the heading above the store's findings.
         anchor = re.sub(r"[^\w\- ]", "", _peer(store).name.lower()).replace(" ", "-")
         return f"[{_EFFECTS.get(bug.effect, bug.effect)}](#{anchor})"
     if outcome.verdict != "passed":
@@ -191,7 +199,6 @@ def _findings(store: Measured) -> Iterator[str]:
         outcome = store.outcomes[kind]
         if bug := outcome.bug:
             text = f"{sentence(bug.text.rstrip('.'))} {bug.cause}".strip()
-            yield (
-                f"- {heading.capitalize()}, with {_setting(store)}. "
-                f"{html.escape(text, quote=False).replace('*', '&#42;')}<br>`{outcome.command}`"
-            )
+            escaped = html.escape(text, quote=False).replace("*", "&#42;")
+            title = f"{heading.capitalize()}, with {_setting(store)}"
+            yield f"- {title}. {escaped}<br>`{outcome.command}`"

@@ -92,7 +92,7 @@ def measure_release(release: str) -> Measured:
 def outcome_of(programs: Path, command: Sequence[str]) -> Outcome:
     """Run `lychgate conform` from the directory `programs`, and read its report."""
     process = _run(programs, [*command, "--json"])
-    if process.returncode not in (0, 1):
+    if process.returncode not in (ExitCode.OK, ExitCode.FAILED):
         message = f"`{shlex.join(command)}` gave no verdict: {process.stderr.strip()}"
         raise UserError(message, ExitCode.INCONCLUSIVE)
     report = json.loads(process.stdout)

@@ -82,35 +82,47 @@ def environment() -> str:
 
 
 def _outcome(store: type[Listed], kind: str) -> Outcome:
-    """Run the scenario up to its first failure."""
+    """Run the scenario with one kind of fault, up to its first finding."""
     # Without `survives_process_kill`, no kill and no failed call comes before a power cut.
-    capabilities = {
-        "survives_process_kill": kind == "kill",
-        **(DURABLE if kind == "power-cut" else {}),
-    }
+    capabilities: dict[str, object] = {"survives_process_kill": kind == "kill"}
+    if kind == "power-cut":
+        capabilities.update(DURABLE)
+
     server = _server(store.peer) if store.peer.server else None
     options = Options((kind,), SCENARIO, model=_MODEL, fail_fast=True, shrinks=False)
     report = run(Target(spec(store), capabilities, server), options)
+
     [guarantee] = (result for result in report.guarantees if result.kind == kind)
+    return Outcome(
+        verdict=str(guarantee.verdict),
+        reason=guarantee.reason,
+        runs=guarantee.tally.passed + guarantee.tally.failed,
+        crash_states=guarantee.tally.crash_states,
+        command=_command(store, kind, capabilities),
+        bug=_bug(report.findings[0]) if report.findings else None,
+    )
+
+
+def _command(store: type[Listed], kind: str, capabilities: dict[str, object]) -> str:
+    """Return the command with which a reader of the page repeats a run."""
     command = ["lychgate", "conform", spec(store), "--only", kind, "--scenario", SCENARIO]
-    command += ["--fail-fast"] + (["--model", _MODEL] if kind == "power-cut" else [])
+    command.append("--fail-fast")
+    if kind == "power-cut":
+        command += ["--model", _MODEL]
     for name, value in capabilities.items():
         command += ["--capability", f"{name}={as_word(value)}"]
-    for option, text in (("--server", store.peer.server), ("--server-setup", store.peer.setup)):
-        command += [option, text] if text else []
-    return Outcome(
-        str(guarantee.verdict),
-        guarantee.reason,
-        guarantee.tally.passed + guarantee.tally.failed,
-        guarantee.tally.crash_states,
-        shlex.join(command),
-        next(map(_bug, report.findings), None),
-    )
+
+    if store.peer.server:
+        command += ["--server", store.peer.server]
+    if store.peer.setup:
+        command += ["--server-setup", store.peer.setup]
+    return shlex.join(command)
 
 
 def _server(peer: Peer) -> ServerCommand:
     """Return how to start a store's server. Root runs it as the user `nobody`."""
-    command, setup = (tuple(shlex.split(line)) for line in (peer.server, peer.setup))
+    command = tuple(shlex.split(peer.server))
+    setup = tuple(shlex.split(peer.setup))
     return ServerCommand(command, setup, user="nobody" if os.geteuid() == 0 else "")
 
 
