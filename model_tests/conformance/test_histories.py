@@ -56,3 +56,9 @@ def test_a_long_history_keeps_its_faults_and_shows_its_gaps() -> None:
     events = [Event(1, str(number), is_fault=number == 50) for number in range(100)]
     actions = [event.action for event in abridged(events, limit=4)]
     assert actions == ["0", "calls omitted", "50", "calls omitted", "97", "98", "99"]
+
+
+def test_a_headline_names_an_item_and_not_its_reply() -> None:
+    with catalogue()["queue-number-for-refusal"].running() as program:
+        [finding] = run(Target(program), Options(["calls"], "put:a", shrinks=False)).findings
+    assert finding.text.startswith("enqueue returns item 2,")

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import asdict, dataclass
 
-from lychgate.backend import check_backend, declared_by
+from lychgate.backend import REQUIRED, check_backend, declared_by
 from lychgate.errors import ConfigError
 from lychgate_conformance.adapter.python_adapter import Adapter, Json
 
@@ -26,6 +26,8 @@ class QueueCheck:
     """The capabilities that a queue reads from the open store."""
     untested: list[str]
     """The members of the backend that a queue uses, and that the suite does not test."""
+    missing: list[str]
+    """The methods that a queue needs, and that the backend lacks."""
 
 
 def queue_check(store: object) -> QueueCheck:
@@ -36,7 +38,8 @@ def queue_check(store: object) -> QueueCheck:
     except ConfigError as error:
         rejection = str(error)
     untested = [name for name in _UNTESTED if hasattr(store, name)]
-    return QueueCheck(rejection, declared_by(store)._asdict(), untested)
+    missing = [name for name in REQUIRED if name not in dir(store)]
+    return QueueCheck(rejection, declared_by(store)._asdict(), untested, missing)
 
 
 class CheckingAdapter(Adapter):
