@@ -37,20 +37,23 @@ class Records:
         counts = [Counter(key for key, _ in records) for records in lists]
         shown_ids = Counter(key for key, _ in shown)
 
-        missing = list(reduce(operator.and_, counts) - shown_ids)
+        in_every_list = reduce(operator.and_, counts)
+        missing = list(in_every_list - shown_ids)
         if missing:
             text = f"{self.named(missing[0])} is lost"
             remark = f"{self._label(missing[0])} is missing"
             return Violation(Effect.LOST, self.adder, text, remark=remark)
 
-        surplus = list(shown_ids - reduce(operator.or_, counts))
+        in_some_list = reduce(operator.or_, counts)
+        surplus = list(shown_ids - in_some_list)
         if surplus:
             return self._surplus(surplus[0], shown)
 
+        # The ids are possible, so look for a content that no list has under its id.
         known = [record for records in lists for record in records]
         for key, content in shown:
             if (key, content) not in known:
-                expected = next(record[1] for record in reversed(known) if record[0] == key)
+                expected = dict(known)[key]
                 text = f"{self.named(key)} holds {short(content)}, and not {short(expected)}"
                 remark = f"{self._label(key)} has the wrong content"
                 return Violation(Effect.CHANGED, self.adder, text, remark=remark)
@@ -63,6 +66,7 @@ class Records:
         if len(contents) > 1:
             remark = f"{self._label(key)} is there too often"
 
+        # Equal copies are one record that was stored twice. Otherwise an old record has come back.
         if len(set(contents)) < len(contents):
             text = f"{self.named(key)} is there twice"
             return Violation(Effect.DUPLICATED, self.adder, text, remark=remark)

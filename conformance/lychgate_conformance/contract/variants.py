@@ -46,11 +46,12 @@ class Variants:
     def in_scenarios(self, scenarios: Mapping[str, Scenario]) -> dict[str, Scenario]:
         """Vary each scenario. Many begin alike, so each starts with another variant."""
         varied = {}
-        interrupted: Counter[str] = Counter()
+        interrupted: Counter[str] = Counter()  # This counts the verbs of all earlier middle parts.
         for number, (name, scenario) in enumerate(scenarios.items()):
             first_turns = dict.fromkeys(self.by_verb, number)
 
             # The middle parts also take turns among themselves, so that faults meet every variant.
+            # Such a verb starts so far back that it resumes where the last middle part has stopped.
             before = Counter(operation.verb for operation in scenario.before)
             during = Counter(operation.verb for operation in scenario.during)
             for verb in during:
