@@ -1,1 +1,12 @@
-"""The run of one scenario in real processes, with its faults."""
+"""The run of one scenario in real processes, with its faults.
+
+runner      executes a scenario, and records its history
+target      is the backend under test, with its pool of workers
+worker      is one adapter process, as the suite sees it
+launch      turns a forked child into that process
+injector    holds a worker's system calls, and makes them fail or end early
+commute     finds the pauses that would only repeat another
+roles       gives files names that are the same in every run
+server      starts and stops the server of `--server`
+supervisor  is the parent of that server, and ends all its processes
+"""

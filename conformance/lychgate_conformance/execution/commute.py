@@ -27,7 +27,8 @@ class Pause:
     """The files and locks around a pause. Create it before the others act, and then `resume` it."""
 
     def __init__(self, root: Path, thread: int) -> None:
-        self._root, self._thread = root, thread
+        self._root = root
+        self._thread = thread
         self._locks = procfs.locks(thread)
         self._open = {os.path.relpath(path, root) for path in procfs.open_paths(thread)}
         self._before = self._after = _files(root)
@@ -39,33 +40,38 @@ class Pause:
     def commutes_with(self, call: SystemCall) -> bool:
         """Tell whether other workers might as well have acted after a call that has returned."""
         if not (self._before and self._after):
-            return False
+            return False  # One of the snapshots around the pause has failed.
         if any(self._before.get(path) != self._after.get(path) for path in self._open):
-            return False
+            return False  # The others have changed a file that the paused worker has open.
+
+        # Nobody can observe an fsync, or a look at a file that the others have left alone.
         is_left_alone = self._before.get(call.path) == self._after.get(call.path)
         only_looks = any(part in call.name for part in _LOOKS)
         is_independent = "sync" in call.name or (is_left_alone and only_looks)
-        return (
-            is_independent
-            and procfs.locks(self._thread) == self._locks
-            and _files(self._root) == self._after
-        )
+        if not is_independent:
+            return False
+
+        # The injector does not see every call, so check that the worker has really changed nothing.
+        return procfs.locks(self._thread) == self._locks and _files(self._root) == self._after
 
 
 def _files(root: Path) -> dict[str, object]:
     """Return all that a process can see of each path, or nothing if we cannot be sure of it."""
     snapshot: dict[str, object] = {}
+    paths = ["."]
     try:
-        for path in (paths := ["."]):
-            status = os.lstat(full := f"{root}/{path}")
-            content: object
+        for path in paths:  # Each directory appends its entries, so this walks the whole tree.
+            full_path = f"{root}/{path}"
+            status = os.lstat(full_path)
+
+            content: list[str] | bytes
             if stat.S_ISDIR(status.st_mode):
-                content = names = sorted(os.listdir(full))
-                paths += [f"{path}/{name}".removeprefix("./") for name in names]
+                content = sorted(os.listdir(full_path))
+                paths += [f"{path}/{name}".removeprefix("./") for name in content]
             elif stat.S_ISREG(status.st_mode) and status.st_size <= _BYTES_MAX:
-                content = procfs.read(full, status.st_size)
+                content = procfs.read(full_path, status.st_size)
             else:
-                return {}
+                return {}  # This is a special file, or one that is too large to compare.
             snapshot[path] = status.st_ino, status.st_mode, status.st_mtime_ns, content
     except OSError:  # A worker that waits for a lock has just removed a file.
         return {}

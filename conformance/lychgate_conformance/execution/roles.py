@@ -14,11 +14,11 @@ from pathlib import Path
 
 def paths_below(directory: Path) -> set[str]:
     """Return the relative paths of a directory itself, and of all that it contains."""
-    return {"."} | {
-        f"{parent}/{name}".removeprefix(f"{directory}/")
-        for parent, directories, files in os.walk(directory)
-        for name in (*directories, *files)
-    }
+    paths = {"."}
+    for parent, directories, files in os.walk(directory):
+        for name in (*directories, *files):
+            paths.add(f"{parent}/{name}".removeprefix(f"{directory}/"))
+    return paths
 
 
 class Roles:

@@ -51,9 +51,12 @@ class ServerCommand:
     @property
     def options(self) -> tuple[str, ...]:
         """Return the options of `lychgate conform` that start this server."""
-        values = shlex.join(self.words), shlex.join(self.setup), self.user
-        pairs = zip(("--server", "--server-setup", "--server-user"), values, strict=True)
-        return tuple(argument for pair in pairs if pair[1] for argument in pair)
+        options = ["--server", shlex.join(self.words)]
+        if self.setup:
+            options += ["--server-setup", shlex.join(self.setup)]
+        if self.user:
+            options += ["--server-user", self.user]
+        return tuple(options)
 
     def __post_init__(self) -> None:
         text = " ".join(self.words)
@@ -74,7 +77,8 @@ def server_command(
             raise UsageError("--server-setup and --server-user need --server")
         return None
     try:
-        words, setup_words = shlex.split(server), shlex.split(setup or "")
+        words = shlex.split(server)
+        setup_words = shlex.split(setup or "")
     except ValueError as error:
         raise UsageError(f"the command of the server cannot be read: {error}") from error
     return ServerCommand(tuple(words), tuple(setup_words), user or "", start_limit_s)
@@ -87,11 +91,15 @@ class ServerPlace:
         self.command = command
         self.base = memory_directory("lychgate-server-")
         self.directory = self.base / "data"
+
+        # Binding to port 0 lets the kernel choose a free one.
         with socket.create_server(("127.0.0.1", 0)) as probe:
             self._port = int(probe.getsockname()[1])
         self._socket = str(self.base / "socket")
         self.environment = {"LYCHGATE_SOCKET": self._socket, "LYCHGATE_PORT": str(self._port)}
-        self._ready_limit_s, self._slowest_s = command.start_limit_s, 0.0
+
+        self._ready_limit_s = command.start_limit_s
+        self._slowest_s = 0.0  # This is the longest time that a start has taken here.
         self._supervisor: subprocess.Popen[str] | None = None
 
     @property
@@ -119,6 +127,9 @@ class ServerPlace:
         assert self._supervisor is None, "a server runs here already"
         Path(self._socket).unlink(missing_ok=True)
         self.chown_files()
+
+        # The supervisor runs the server, and stops it within `limit_s` once its own input ends.
+        # With -S and -E, Python starts faster, and ignores the user's packages and settings.
         limit_s = min(_STOP_LIMIT_S, self.command.start_limit_s)
         supervisor = (sys.executable, "-S", "-E", str(_SUPERVISOR), self.command.user, str(limit_s))
         with open(self.base / "log", "wb") as log:
@@ -140,17 +151,21 @@ class ServerPlace:
         """
         assert self._supervisor is not None, "no server was started"
         begun = time.monotonic()
-        while problem := readiness_error() if self._listens() else "it does not listen":
-            if self._supervisor.poll() is not None:
+        while True:
+            problem = readiness_error() if self._listens() else "it does not listen"
+            if not problem:
+                break
+            if self._supervisor.poll() is not None:  # The server has ended, and `stop` says how.
                 return f"{self.stop()}{self._last_log_line()}"
             if time.monotonic() > begun + self._ready_limit_s:
                 late = f"it was not ready within {self._ready_limit_s:.0f} s"
                 return f"{late} ({problem}){self._last_log_line()}"
             time.sleep(_POLL_S)
+
+        # Now that we know how long a start takes, we can give up sooner on a restart that hangs.
         self._slowest_s = max(self._slowest_s, time.monotonic() - begun)
-        self._ready_limit_s = min(
-            self.command.start_limit_s, _RESTART_LIMIT_S + 10 * self._slowest_s
-        )
+        restart_limit_s = _RESTART_LIMIT_S + 10 * self._slowest_s
+        self._ready_limit_s = min(self.command.start_limit_s, restart_limit_s)
         return ""
 
     def _listens(self) -> bool:
@@ -161,12 +176,17 @@ class ServerPlace:
 
     def _last_log_line(self) -> str:
         lines = (self.base / "log").read_text(errors="replace").strip().splitlines()
-        return f"; its last line of output: {ascii(lines[-1][:300])}" if lines else ""
+        return f"; its last line of output: {lines[-1][:300]!a}" if lines else ""
 
     def stop(self) -> str:
         """Stop the server and all that it has started. Return what went wrong, or ""."""
-        supervisor, self._supervisor = self._supervisor, None
-        return "" if supervisor is None else supervisor.communicate()[0].strip()
+        supervisor = self._supervisor
+        if supervisor is None:
+            return ""
+
+        self._supervisor = None
+        problem, _ = supervisor.communicate()  # The end of its input tells it to stop the server.
+        return problem.strip()
 
     def end(self) -> None:
         """Stop the server and remove its directory."""
@@ -212,6 +232,7 @@ def _set_up(place: ServerPlace) -> None:
                 process.wait()
         except (OSError, subprocess.TimeoutExpired) as error:
             raise AdapterError(f"the set-up of the server failed: {error}") from error
+
         if code:
             output.seek(0)
             tail = output.read().decode(errors="replace").strip()[-300:]
@@ -226,8 +247,11 @@ def serving(command: ServerCommand, readiness_error: Callable[[], str]) -> Itera
     processes behind.
     """
     place = ServerPlace(command)
+
+    # The workers inherit the server's address through the environment.
     before = {name: os.environ[name] for name in place.environment if name in os.environ}
     os.environ.update(place.environment)
+
     try:
         shutil.copytree(place.prepared, place.directory, symlinks=True)
         place.start()
