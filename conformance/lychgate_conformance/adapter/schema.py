@@ -15,7 +15,7 @@ import json
 import re
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 Json = Any
 Found: TypeAlias = "SchemaProblem | None"
@@ -27,12 +27,22 @@ MISSING = "is missing"
 NOTES = frozenset({"$schema", "$id", "$defs", "title", "description"})
 """The keywords that do not constrain an instance."""
 
-_BOUNDS: dict[str, tuple[tuple[type, ...], str]] = {
-    **dict.fromkeys(("minimum", "maximum"), ((int, float), "the value")),
-    **dict.fromkeys(("minLength", "maxLength"), ((str,), "the length")),
-    **dict.fromkeys(("minItems", "maxItems"), ((list,), "the number of items")),
+
+class _Measure(NamedTuple):
+    """What a bound limits, and the types of the values to which it applies."""
+
+    name: str
+    types: tuple[type, ...]
+
+
+_BOUNDS = {
+    "minimum": _Measure("the value", (int, float)),
+    "maximum": _Measure("the value", (int, float)),
+    "minLength": _Measure("the length", (str,)),
+    "maxLength": _Measure("the length", (str,)),
+    "minItems": _Measure("the number of items", (list,)),
+    "maxItems": _Measure("the number of items", (list,)),
 }
-"""The keywords that set a bound, each with the types to which it applies and what it measures."""
 
 _OF_OBJECTS = ("required", "properties", "additionalProperties")
 KEYWORDS = {"$ref", "oneOf", "type", "const", "enum", "items", "pattern", *_OF_OBJECTS, *_BOUNDS}
@@ -79,78 +89,57 @@ class Schema:
 
     def _validate(self, instance: Json, schema: Json, path: str) -> Found:
         """Return the first problem of the value at `path`, or None if it fits `schema`."""
-        problem = None
         for keyword, wanted in schema.items():
             match keyword:
                 case "type":
-                    allowed = [wanted] if isinstance(wanted, str) else wanted
-                    kind = _KINDS.get(type(instance), "object")
-                    if kind not in allowed and not (kind == "integer" and "number" in allowed):
-                        return _problem_at(
-                            path, f"is {_shown(instance)}, expected {' or '.join(allowed)}"
-                        )
+                    problem = _wrong_type(instance, wanted, path)
                 case _ if keyword in NOTES:
                     continue
                 case "$ref":
                     name = wanted.removeprefix("#/$defs/")
                     problem = self._validate(instance, self._defs[name], path)
                 case "required" if isinstance(instance, dict):
-                    for name in wanted:
-                        if name not in instance:
-                            return _problem_at(_member(path, name), MISSING)
+                    problem = _missing_member(instance, wanted, path)
                 case "properties" if isinstance(instance, dict):
                     problem = self._properties(instance, wanted, path)
                 case "additionalProperties" if isinstance(instance, dict):
                     problem = self._additional(instance, wanted, schema, path)
                 case "items" if isinstance(instance, list):
-                    problems = (
-                        self._validate(item, wanted, f"{path}[{index}]")
-                        for index, item in enumerate(instance)
-                    )
-                    problem = next(filter(None, problems), None)
+                    problem = self._items(instance, wanted, path)
                 case "oneOf":
                     problem = self._one_of(instance, wanted, path)
-                case "const" if not _same(instance, wanted):
-                    return SchemaProblem(
-                        path, f"is {_shown(instance)}, expected {_shown(wanted)}", 0
-                    )
-                case "enum" if not any(_same(instance, choice) for choice in wanted):
-                    choices = ", ".join(map(str, wanted))
-                    return _problem_at(path, f"is {_shown(instance)}, expected one of {choices}")
-                case "pattern" if isinstance(instance, str) and not re.search(wanted, instance):
-                    return _problem_at(
-                        path, f"is {_shown(instance)}, which does not match {wanted}"
-                    )
-                case _ if keyword in _BOUNDS and type(instance) in _BOUNDS[keyword][0]:
-                    size = len(instance) if isinstance(instance, (str, list)) else instance
-                    is_low, what = keyword.startswith("min"), _BOUNDS[keyword][1]
-                    if (size < wanted) if is_low else (size > wanted):
-                        bound = f"{'least' if is_low else 'most'} {wanted}"
-                        return _problem_at(path, f"{what} is {size}, expected at {bound}")
                 case _:
-                    assert keyword in KEYWORDS, keyword
+                    problem = _wrong_value(instance, keyword, wanted, path)
             if problem is not None:
-                break
-        return problem
+                return problem
+        return None
+
+    def _items(self, instance: Json, item_schema: Json, path: str) -> Found:
+        """Return the first problem among the items of an array."""
+        for index, item in enumerate(instance):
+            problem = self._validate(item, item_schema, f"{path}[{index}]")
+            if problem is not None:
+                return problem
+        return None
 
     def _one_of(self, instance: Json, choices: Json, path: str) -> Found:
         """Check that exactly one choice fits. If none does, return the deepest problem."""
         problems = [self._validate(instance, choice, path) for choice in choices]
-        if None not in problems:
+        fitting = problems.count(None)
+        if fitting == 0:
             return max(filter(None, problems), key=lambda problem: problem.depth)
-        return (
-            _problem_at(path, "fits more than one of the allowed forms")
-            if problems.count(None) > 1
-            else None
-        )
+        if fitting > 1:
+            return _problem_at(path, "fits more than one of the allowed forms")
+        return None
 
     def _properties(self, instance: Json, schemas: Json, path: str) -> Found:
         """Check the members of an object against their schemas, and prefer a wrong constant."""
         first = None
         for name, inner in schemas.items():
-            if name in instance and (
-                problem := self._validate(instance[name], inner, _member(path, name))
-            ):
+            if name not in instance:
+                continue
+            problem = self._validate(instance[name], inner, _member(path, name))
+            if problem is not None:
                 if "const" in inner:  # A constant tells which form the message was meant to have.
                     return problem
                 first = first or problem
@@ -165,9 +154,51 @@ class Schema:
                 known = ", ".join(schema.get("properties", {})) or "none"
                 return _problem_at(_member(path, name), f"is not a field here; there are: {known}")
             if extra_schema is not True:
-                if problem := self._validate(instance[name], extra_schema, _member(path, name)):
+                problem = self._validate(instance[name], extra_schema, _member(path, name))
+                if problem is not None:
                     return problem
         return None
+
+
+def _wrong_type(instance: Json, wanted: str | list[str], path: str) -> Found:
+    """Check that a value has the wanted JSON type, or one of several."""
+    allowed = [wanted] if isinstance(wanted, str) else wanted
+    kind = _KINDS.get(type(instance), "object")
+    if kind in allowed or (kind == "integer" and "number" in allowed):
+        return None
+    return _problem_at(path, f"is {_shown(instance)}, expected {' or '.join(allowed)}")
+
+
+def _missing_member(instance: Json, required: list[str], path: str) -> Found:
+    for name in required:
+        if name not in instance:
+            return _problem_at(_member(path, name), MISSING)
+    return None
+
+
+def _wrong_value(instance: Json, keyword: str, wanted: Json, path: str) -> Found:
+    """Check a value against a constant, a list of choices, a pattern or a bound.
+
+    As in the standard, a keyword says nothing about a value of a type to which it does not apply.
+    """
+    assert keyword in KEYWORDS, keyword
+    if keyword == "const" and not _same(instance, wanted):
+        # Another alternative was meant, and `oneOf` reports the problem with the greatest depth.
+        return SchemaProblem(path, f"is {_shown(instance)}, expected {_shown(wanted)}", depth=0)
+    if keyword == "enum" and not any(_same(instance, choice) for choice in wanted):
+        choices = ", ".join(map(str, wanted))
+        return _problem_at(path, f"is {_shown(instance)}, expected one of {choices}")
+    if keyword == "pattern" and isinstance(instance, str) and not re.search(wanted, instance):
+        return _problem_at(path, f"is {_shown(instance)}, which does not match {wanted}")
+
+    measure = _BOUNDS.get(keyword)
+    if measure is not None and type(instance) in measure.types:
+        size = len(instance) if isinstance(instance, (str, list)) else instance
+        if keyword.startswith("min") and size < wanted:
+            return _problem_at(path, f"{measure.name} is {size}, expected at least {wanted}")
+        if keyword.startswith("max") and size > wanted:
+            return _problem_at(path, f"{measure.name} is {size}, expected at most {wanted}")
+    return None
 
 
 def _member(path: str, name: str) -> str:
@@ -177,7 +208,9 @@ def _member(path: str, name: str) -> str:
 
 
 def _problem_at(path: str, what: str) -> SchemaProblem:
-    return SchemaProblem(path, what, path.count(".") + path.count("[") + bool(path))
+    """Return a problem whose depth is the number of steps in its path, such as 3 for `ok[0].id`."""
+    depth = 1 + path.count(".") + path.count("[") if path else 0
+    return SchemaProblem(path, what, depth)
 
 
 def _shown(value: Json) -> str:
