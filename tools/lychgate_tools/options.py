@@ -13,7 +13,8 @@ def duration_or_zero(text: str) -> float:
     match = re.fullmatch(r"(\d+(?:\.\d+)?(?:e[-+]?\d\d?)?)\s*([smh])?", text)
     if match is None:
         raise argparse.ArgumentTypeError(f"{text!r} is not a duration such as 90s, 15m or 2h")
-    return float(match[1]) * _SECONDS_IN[match[2]]
+    number, unit = match.groups()
+    return float(number) * _SECONDS_IN[unit]
 
 
 def duration(text: str) -> float:

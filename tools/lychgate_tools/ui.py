@@ -53,13 +53,15 @@ class UserError(Exception):
 def nearest(name: str, known: Iterable[str]) -> str:
     """Return a suggestion such as `; did you mean X?`, or nothing if no known name is close."""
     names = sorted(known)
-    completions = [candidate for candidate in names if candidate.startswith(name)]
-    suggestions = (
-        completions
-        if 1 <= len(completions) <= 3
-        else difflib.get_close_matches(name, names, 1, 0.5)
-    )
-    return f"; did you mean {' or '.join(suggestions)}?" if suggestions else ""
+
+    # A few names that begin with what was typed are a better guess than a similar spelling.
+    suggestions = [candidate for candidate in names if candidate.startswith(name)]
+    if not 1 <= len(suggestions) <= 3:
+        suggestions = difflib.get_close_matches(name, names, n=1, cutoff=0.5)
+
+    if not suggestions:
+        return ""
+    return f"; did you mean {' or '.join(suggestions)}?"
 
 
 def unknown(kind: str, name: str, known: Iterable[str]) -> UserError:
@@ -148,7 +150,10 @@ def plain(text: str) -> str:
 def wrapped(
     text: str, first: str = "", rest: str = "", columns: int = 0, stream: TextIO | None = None
 ) -> list[str]:
-    """Break a text into lines that fit the terminal. A pipe has no width, and gets one line."""
+    """Break a text into lines that fit the terminal. A pipe has no width, and gets one line.
+
+    `first` begins the first line, and `rest` the others. `columns`, unless 0, overrides the width.
+    """
     limit = columns or terminal_columns(stream)
     if limit is None or len(first) + len(text) <= limit:
         return [first + text]
@@ -195,25 +200,20 @@ def table(headers: Sequence[str], rows: Iterable[Sequence[object]], columns: int
     """
     cells = [[_cell(value) for value in row] for row in rows]
     assert all(len(row) == len(headers) for row in cells), "a row needs one cell per header"
+
+    gap = "  "
     limit = columns or width()
-    widths = [
-        max(len(row[column]) for row in [list(headers), *cells]) for column in range(len(headers))
-    ]
-    if sum(widths) + 2 * (len(widths) - 1) > limit:
-        blocks = [_block(headers, row, limit) for row in cells]
-        return "\n".join(blocks)
-    numeric_columns = [
-        bool(cells) and all(_is_number(row[column]) for row in cells)
-        for column in range(len(headers))
-    ]
-    lines = [list(headers), ["-" * size for size in widths], *cells]
-    return "\n".join(
-        "  ".join(
-            text.rjust(size) if is_numeric else text.ljust(size)
-            for text, size, is_numeric in zip(line, widths, numeric_columns, strict=True)
-        ).rstrip()
-        for line in lines
-    )
+    widths = [max(map(len, column)) for column in zip(headers, *cells, strict=True)]
+    if sum(widths) + len(gap) * (len(widths) - 1) > limit:
+        return "\n".join(_block(headers, row, limit) for row in cells)
+
+    padded_columns = []
+    for index, size in enumerate(widths):
+        values = [row[index] for row in cells]
+        pad = str.rjust if all(map(_is_number, values)) else str.ljust
+        column = [headers[index], "-" * size, *values]
+        padded_columns.append([pad(text, size) for text in column])
+    return "\n".join(gap.join(line).rstrip() for line in zip(*padded_columns, strict=True))
 
 
 def _cell(value: object) -> str:
@@ -246,6 +246,7 @@ class Status(Enum):
     OK = "ok"
     FAILED = "FAILED"
     NOT_TESTED = "not tested"
+    INCONCLUSIVE = "inconclusive"  # The check has run, but could not decide.
 
     @classmethod
     def of(cls, code: int) -> Status:
@@ -255,8 +256,6 @@ class Status(Enum):
         if code in (ExitCode.INCONCLUSIVE, ExitCode.INTERRUPTED):
             return cls.NOT_TESTED
         return cls.FAILED
-
-    INCONCLUSIVE = "inconclusive"  # The check has run, but could not decide.
 
     def coloured(self, columns: int = 0) -> str:
         """Return the word in its colour, padded to a width of `columns`."""
@@ -290,14 +289,15 @@ class Progress:
     def __init__(
         self, what: str, total: float = 0, unit: str = "", stream: TextIO | None = None
     ) -> None:
+        """Prepare a line with the label `what`. A `total` of 0 means that it is not known."""
         self.what = what
         self.total = total
         self.unit = unit
         self._out = sys.stderr if stream is None else stream
         self._tty = self._out.isatty()
         self._start = time.monotonic()
-        self._last = 0.0
-        self._shown_length = 0
+        self._shown_at: float | None = None
+        self._shown_length = 0  # The next line must overwrite this many characters.
         self._lock = threading.RLock()
 
     def __enter__(self) -> Progress:
@@ -313,28 +313,42 @@ class Progress:
         """
         now = time.monotonic()
         with self._lock:
-            interval_s = self._TTY_EVERY_S if self._tty else self._PLAIN_EVERY_S
-            if now - self._start < self._QUIET_S or (self._last and now - self._last < interval_s):
+            elapsed_s = now - self._start
+            if elapsed_s < self._QUIET_S:  # Quick work needs no progress line.
                 return
-            self._last = now
-            self._show(self.line(done, now - self._start, note, share))
+            interval_s = self._TTY_EVERY_S if self._tty else self._PLAIN_EVERY_S
+            if self._shown_at is not None and now - self._shown_at < interval_s:
+                return
+
+            self._shown_at = now
+            self._show(self.line(done, elapsed_s, note, share))
 
     def line(self, done: float, elapsed: float, note: str = "", share: float = 0.0) -> str:
-        """Return the progress line. This method reads no clock, so that a test can call it."""
+        """Return a line such as `TLC  [###---------]  5/20 models  0.5/s  30 s left  NOTE`.
+
+        `share` is the part of the whole time that is over. If it is 0, all units count alike.
+        This method reads no clock, so that a test can call it.
+        """
+        if not share and self.total:
+            share = done / self.total
+
         parts = [self.what]
-        unit = f" {self.unit}" if self.unit else ""
-        rate = done / elapsed if elapsed > 0 else 0.0
-        share = share or (done / self.total if self.total else 0.0)
         if self.total > 0 and self._tty:
-            parts.append(f"[{'#' * int(share * self._BAR_WIDTH):-<{self._BAR_WIDTH}}]")
+            filled = "#" * int(share * self._BAR_WIDTH)
+            parts.append(f"[{filled.ljust(self._BAR_WIDTH, '-')}]")
+
+        unit = f" {self.unit}" if self.unit else ""
         if self.total > 0:
             parts.append(f"{done:,.0f}/{self.total:,.0f}{unit}")
         else:
             parts.append(f"{done:,.0f}{unit}")
+
+        rate = done / elapsed if elapsed > 0 else 0.0
         if rate > 0:
             parts.append(f"{rate:,.0f}/s" if rate >= 10 else f"{rate:.1f}/s")
             if 0 < share < 1:
                 parts.append(f"{seconds(elapsed * (1 - share) / share)} left")
+
         if note:
             parts.append(note)
         return "  ".join(parts)
@@ -354,9 +368,11 @@ class Progress:
                 self._shown_length = 0
 
     def _show(self, text: str) -> None:
+        """Overwrite the previous progress line on a terminal, and print a new line elsewhere."""
         if not self._tty:
             print(text, file=self._out, flush=True)
             return
+
         # If the echo of Ctrl-C wrapped the line, `clear` could no longer erase it.
         room = shutil.get_terminal_size().columns - len("^C") - 1
         text = text[: max(10, room)]

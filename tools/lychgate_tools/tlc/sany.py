@@ -90,10 +90,9 @@ def parse(tools: Toolchain, modules: Mapping[str, str], root: str) -> Parsed:
         exported = _java(tools, private, "tla2sany.xml.XMLExporter", "-o", f"{root}.tla")
         start = exported.find(b"<?xml")
         if start < 0:  # The exporter does not say what is wrong, but SANY itself does.
-            output = _java(tools, private, "tla2sany.SANY", f"{root}.tla").decode(
-                "utf-8", "replace"
-            )
-            raise UserError(f"{root} does not parse: {complaint(output)}", ExitCode.FAILED)
+            output = _java(tools, private, "tla2sany.SANY", f"{root}.tla")
+            reason = complaint(output.decode("utf-8", "replace"))
+            raise UserError(f"{root} does not parse: {reason}", ExitCode.FAILED)
     finally:
         shutil.rmtree(private, ignore_errors=True)
     return read(exported[start:], Source(modules).extended(root))
@@ -108,24 +107,24 @@ def _java(tools: Toolchain, private: Path, *command: str) -> bytes:
 
 
 def read(xml: bytes, visible: Sequence[str]) -> Parsed:
-    """Read SANY's XML export."""
+    """Return the definitions in SANY's XML export. The root module sees those of `visible`."""
+    # The export has a table of all symbols. Each entry has two children: an id and the symbol.
     top = ElementTree.fromstring(xml)
-    entries = {entry.findtext("UID", ""): entry[1] for entry in top.iterfind("context/entry")}
-    names = {uid: node.findtext("uniquename", "") for uid, node in entries.items()}
-    definitions = {
-        uid: Definition(
-            names[uid],
-            _place(node),
-            int(node.findtext("level", "0")),
-            _node(body[0], names),
-        )
-        for uid, node in entries.items()
-        if node.tag == "UserDefinedOpKind" and (body := node.find("body")) is not None and len(body)
-    }
+    symbols = {entry.findtext("UID", ""): entry[1] for entry in top.iterfind("context/entry")}
+    names = {uid: symbol.findtext("uniquename", "") for uid, symbol in symbols.items()}
+
+    definitions = {}
+    for uid, symbol in symbols.items():
+        body = symbol.find("body/*")
+        if symbol.tag == "UserDefinedOpKind" and body is not None:
+            level = int(symbol.findtext("level", "0"))
+            definitions[uid] = Definition(names[uid], _place(symbol), level, _node(body, names))
     return Parsed(definitions, visible)
 
 
 def _place(element: ElementTree.Element) -> TextSpan:
+    """Return the place in the TLA+ source that an element of SANY's XML comes from."""
+
     def number(path: str) -> int:
         return int(element.findtext(f"location/{path}", "0"))
 
@@ -144,11 +143,12 @@ _VALUES = {"StringNode": "StringValue", "NumeralNode": "IntValue", "DecimalNode"
 
 def _node(element: ElementTree.Element, names: Mapping[str, str]) -> Expr:
     """Convert an element of SANY's XML into an expression. `names` maps ids to operators."""
-    operator = element.find("operator")
-    uid = "" if operator is None or not len(operator) else operator[0].findtext("UID", "")
+    operator = element.find("operator/*")
+    uid = "" if operator is None else operator.findtext("UID", "")
     name = names.get(uid, "")
-    if element.tag in _VALUES:
+    if element.tag in _VALUES:  # A literal has no operator, so its value serves as its name.
         name = element.findtext(_VALUES[element.tag], "")
+
     return Expr(
         name=name,
         uid=uid,
@@ -162,7 +162,9 @@ def _children(element: ElementTree.Element, names: Mapping[str, str]) -> Iterato
     """Yield the expressions directly below an element, such as its operands, bounds and bodies."""
     for child in element:
         if child.tag in _SKIPPED or child.tag.endswith("Ref"):
-            continue
+            continue  # It only describes its parent, or refers to a symbol.
+
+        # An expression has a location and a level. Other elements, such as <operands>, wrap some.
         if child.find("location") is not None and child.find("level") is not None:
             yield _node(child, names)
         else:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from typing import NamedTuple
 
 _DEFINITION = re.compile(r"^(?:LOCAL\s+)?(\w+)(?:\([^)]*\)|\[[^\]]*\])?\s*==", re.M)
 _NO_DEFINITION = re.compile(r"^(?:THEOREM|ASSUME|-{4}|={4})", re.M)
@@ -19,10 +20,18 @@ _USED = re.compile(r"\b(?:EXTENDS|INSTANCE)\s+(\w+(?:\s*,\s*\w+)*)")
 _USE = re.compile(r"(?:(\w+)(?:\([^)]*\))?!)?(\w+)")
 
 
+class DefinitionText(NamedTuple):
+    """The first line of a definition, counted from 1, and its text after the `==`."""
+
+    line: int
+    body: str
+
+
 @dataclass(frozen=True)
 class Module:
-    # This maps each name to its line, and to its text up to what follows it.
-    definitions: Mapping[str, tuple[int, str]]
+    """The definitions of a module by name, and the other modules that it uses."""
+
+    definitions: Mapping[str, DefinitionText]
     extends: tuple[str, ...]
     instances: Mapping[str, str]  # For `I == INSTANCE M`, this maps I to M.
 
@@ -39,17 +48,19 @@ def without_comments(source: str) -> str:
 def read_module(source: str) -> Module:
     """Find the definitions of a TLA+ module, and the modules that it extends or instantiates."""
     text = without_comments(source)
+
+    # A definition begins with `Name ==`. It ends at the next one, or at a line such as a THEOREM.
     headers = list(_DEFINITION.finditer(text))
-    ends = [match.start() for match in [*headers, *_NO_DEFINITION.finditer(text)]] + [len(text)]
-    definitions = {
-        match[1]: (
-            text.count("\n", 0, match.start()) + 1,
-            text[match.end() : min(end for end in ends if end > match.start())],
-        )
-        for match in headers
-    }
+    boundaries = [match.start() for match in [*headers, *_NO_DEFINITION.finditer(text)]]
+    definitions = {}
+    for header in headers:
+        name = header[1]
+        line = text.count("\n", 0, header.start()) + 1
+        end = min((offset for offset in boundaries if offset > header.start()), default=len(text))
+        definitions[name] = DefinitionText(line, text[header.end() : end])
+
     extends = tuple(re.findall(r"\w+", " ".join(_EXTENDS.findall(text))))
-    instances = {match[1]: match[2] for match in _INSTANCE.finditer(text)}
+    instances = dict(_INSTANCE.findall(text))
     return Module(definitions, extends, instances)
 
 
@@ -97,7 +108,7 @@ class Source:
     def reachable(self, module: str, name: str) -> set[tuple[str, str]]:
         """Return the definition `name` and every definition that it uses, directly or not.
 
-        Each is a pair of a module and a name. `definitions` has their first line numbers and texts.
+        Each is a pair of a module and a name.
         """
         seen: set[tuple[str, str]] = set()
         todo = [(module, name)]
@@ -107,9 +118,10 @@ class Source:
             if defining_module is None or (defining_module, definition) in seen:
                 continue
             seen.add((defining_module, definition))
-            for instance, used in _USE.findall(
-                self.modules[defining_module].definitions[definition][1]
-            ):
+
+            # A use is `Name` or `Instance!Name`. The latter is looked up in the instance's module.
+            body = self.modules[defining_module].definitions[definition].body
+            for instance, used in _USE.findall(body):
                 target = self._instance_of(scope, instance) if instance else scope
                 if target is not None:
                     todo.append((target, used))
@@ -118,21 +130,27 @@ class Source:
     def at(self, place: str) -> tuple[str, str] | None:
         """Return the module and the definition at a place in one of TLC's messages."""
         match = _PLACE.search(place)
-        if match is None or match[2] not in self.modules:
+        if match is None:
             return None
-        line = int(match[1])
-        before = [
-            (start, name)
-            for name, (start, _) in self.modules[match[2]].definitions.items()
-            if start <= line
-        ]
-        return (match[2], max(before)[1]) if before else None
+        line, module = match.groups()
+        if module not in self.modules:
+            return None
+
+        # The line belongs to the last definition that begins at or before it.
+        definitions = self.modules[module].definitions
+        earlier = [name for name in definitions if definitions[name].line <= int(line)]
+        if not earlier:
+            return None
+        return module, max(earlier, key=lambda name: definitions[name].line)
 
     def property_at(self, place: str, root: str, properties: Sequence[str]) -> str:
         """Return the property that a place belongs to. If several use it, join them with "or"."""
         definition = self.at(place)
         if definition is None:
             return place
-        candidates = [name for name in properties if definition in self.reachable(root, name)]
-        exact = [name for name in candidates if (definition[1] == name)]
-        return (exact or [" or ".join(candidates) or place])[0]
+
+        users = [name for name in properties if definition in self.reachable(root, name)]
+        _, own_name = definition
+        if own_name in users:  # The place is in the text of a property itself.
+            return own_name
+        return " or ".join(users) or place
