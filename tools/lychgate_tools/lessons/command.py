@@ -47,11 +47,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
+    """List the lessons, or give one as text, as JSON, as a page or as calls on real files."""
     if args.list:
         _list(args.json)
         return ExitCode.OK
     if args.name is None:
         raise UserError("name a lesson (`lychgate explain --list` shows them)", ExitCode.USAGE)
+
     lesson = named("lesson", args.name, LESSONS)
     if args.page:
         output.write_html(render.page(lesson), Path(args.page))
@@ -74,16 +76,18 @@ def _list(as_json: bool) -> None:
 
 
 def _as_json(lesson: Lesson) -> dict[str, object]:
-    answers = possible(lesson)
+    """Return a lesson with the answers that are possible on each file system."""
+    labels = {}
+    for file_system, answers in possible(lesson).items():
+        # A lesson without a power cut ends alike everywhere, and names no file system.
+        labels[file_system or "always"] = [answer.label for answer in answers]
+
     return {
         "name": lesson.name,
         "title": lesson.title,
         "question": f"{lesson.story} {lesson.question}",
         "program": [f"{call.actor} {in_words(call.text)}".strip() for call in lesson.program()],
-        "possible": {
-            file_system or "always": [answer.label for answer in answers[file_system]]
-            for file_system in answers
-        },
+        "possible": labels,
         "rule": lesson.rule,
     }
 
@@ -128,9 +132,11 @@ def _run_on_real_files(lesson: Lesson, directory: Path, as_json: bool) -> None:
     if as_json:
         print_json({"calls": calls, "files": files})
         return
+
     lines = [*calls, "", f"{directory} now contains:"]
     for name, text in files.items():
-        lines.append(f"  {name}: {text[:_BYTES_SHOWN]!r}{'…' * (len(text) > _BYTES_SHOWN)}")
+        ellipsis = "…" if len(text) > _BYTES_SHOWN else ""
+        lines.append(f"  {name}: {text[:_BYTES_SHOWN]!r}{ellipsis}")
     if lesson.cut != "never":
         lines += ["", "The power has not failed, so this is what the page cache shows."]
     output.say("\n".join(lines))

@@ -57,7 +57,7 @@ class Lesson:
 
 
 def in_words(call: str) -> str:
-    """Return a call as people write it, without its bytes."""
+    """Return a call as people write it, without its bytes: `write f 0 9a` is "write to f"."""
     verb, *rest = call.split()
     forms = {
         "fsyncdir": "fsync the directory",
@@ -71,10 +71,13 @@ def in_words(call: str) -> str:
         "copy": "copy the open file to {0}",
         "thread": "start the thread {0}",
     }
-    return forms[verb].format(*rest) if verb in forms else " ".join([verb, *rest[:1]])
+    if verb in forms:
+        return forms[verb].format(*rest)
+    return " ".join([verb, *rest[:1]])
 
 
 def _lesson(name: str, calls: Any, answers: Any, commands: Any, **texts: str) -> Lesson:
+    """Build a lesson from its table in `lessons.toml`. `texts` has its title, story and so on."""
     return Lesson(
         name,
         calls=tuple(_call(**call) for call in calls),

@@ -19,17 +19,18 @@ from lychgate_tools.litmus.program import bytes_of, start_of, step_of
 def run(lesson: Lesson, directory: Path) -> Iterator[str]:
     """Run the program in an empty directory, and yield a line for each call that it has made."""
     start_of(lesson.files).write_to(directory)
-    fds: dict[str, int] = {}
+    fds: dict[str, int] = {}  # Each actor uses the descriptor that it has opened last.
+
     with ExitStack() as opened, closing(RealDirectory(directory)) as real:
         for call in lesson.program():
-            actor, remark = call.actor, ""
+            actor = call.actor
+            remark = ""
             match call.text.split():
                 case ["failed-fsync", _]:
                     remark = " (left out, because a real disk does not fail on request)"
                 case ["open", name]:
-                    fds[actor] = os.open(
-                        directory / name, os.O_RDWR | os.O_CREAT | os.O_APPEND, 0o600
-                    )
+                    flags = os.O_RDWR | os.O_CREAT | os.O_APPEND
+                    fds[actor] = os.open(directory / name, flags, 0o600)
                     opened.callback(os.close, fds[actor])
                 case ["lock"]:
                     remark = " (granted)" if _try_lock(fds[actor]) else " (refused)"
@@ -41,8 +42,8 @@ def run(lesson: Lesson, directory: Path) -> Iterator[str]:
                     size = os.fstat(fds[actor]).st_size
                     (directory / name).write_bytes(os.pread(fds[actor], size, 0))
                 case ["fork" | "thread", child]:
-                    fds[child] = fds[actor]
-                case _:
+                    fds[child] = fds[actor]  # The child shares the open file, and so its lock.
+                case _:  # This is a call on a path, such as `rename f g`.
                     real.take(step_of(call.text))
             yield f"{call}{remark}"
 

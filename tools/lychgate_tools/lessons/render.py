@@ -36,11 +36,14 @@ def as_html(lesson: Lesson) -> str:
     """Return a lesson without its title, for a page that has `STYLE`, and `SCRIPT` at its end."""
     calls = "".join(f"<li><code>{escape(str(call))}</code></li>" for call in lesson.program())
     cut = f'<p class="cut">{_CUTS[lesson.cut]}</p>' if lesson.cut in _CUTS else ""
+
+    # The page's script grades a guess by the attribute `data-possible`, which is 1 or 0.
     guesses = "\n".join(
         f'<label><input type="checkbox" data-possible="{int(answer in _ever_possible(lesson))}"> '
         f"{escape(answer.label)}</label>"
         for answer in lesson.answers
     )
+
     commands = "".join(f"<li><code>{escape(command)}</code></li>" for command in lesson.commands)
     see_also = f"<p>{_SEE_ALSO}</p>\n<ul>{commands}</ul>" if commands else ""
     return f"""<section class="lesson">
@@ -68,15 +71,17 @@ def _table(lesson: Lesson) -> str:
     by_file_system = possible(lesson)
     head = "".join(f'<th scope="col">{name}</th>' for name in by_file_system)
     head = f"<thead><tr><td>Can it happen?</td>{head}</tr></thead>"
+
     rows = ""
     for answer in lesson.answers:
-        label = f"{_sign(answer)}&nbsp;yes"
-        yes = f'<td class="{"good" if answer.is_good else "bad"}">{label}</td>'
-        cells = (
-            yes if answer in answers else '<td class="quiet">no</td>'
-            for answers in by_file_system.values()
-        )
-        rows += f'<tr><th scope="row">{escape(answer.label)}</th>{"".join(cells)}</tr>'
+        tone = "good" if answer.is_good else "bad"
+        cells = ""
+        for possible_answers in by_file_system.values():
+            if answer in possible_answers:
+                cells += f'<td class="{tone}">{_sign(answer)}&nbsp;yes</td>'
+            else:
+                cells += '<td class="quiet">no</td>'
+        rows += f'<tr><th scope="row">{escape(answer.label)}</th>{cells}</tr>'
     return f'<div class="wide" tabindex="0"><table>{head}<tbody>{rows}</tbody></table></div>'
 
 
@@ -84,10 +89,12 @@ def question(lesson: Lesson, width: int) -> str:
     """Return the text that comes before the guess. It numbers the answers from 1."""
     lines = [*wrapped(lesson.title, columns=width), ""]
     lines += [*wrapped(lesson.story, columns=width), ""]
+
     for call in lesson.program():
         lines += wrapped(str(call), "    ", " " * 6, width)
     if lesson.cut in _CUTS:
         lines += wrapped(_CUTS[lesson.cut], "    ", " " * 6, width)
+
     lines += ["", *wrapped(f"Question: {lesson.question}", columns=width)]
     for number, answer in enumerate(lesson.answers, start=1):
         lines += wrapped(answer.label, f"{number:3}  ", " " * 5, width)
@@ -141,17 +148,17 @@ def _sign(answer: Answer) -> str:
 
 def _ever_possible(lesson: Lesson, is_corrected: bool = False) -> list[Answer]:
     """Return the answers that are possible on at least one file system."""
-    answer_lists = possible(lesson, is_corrected).values()
-    return [
-        answer for answer in lesson.answers if any(answer in answers for answers in answer_lists)
-    ]
+    anywhere = set()
+    for answers in possible(lesson, is_corrected).values():
+        anywhere.update(answers)
+    return [answer for answer in lesson.answers if answer in anywhere]
 
 
 def _after_correction(lesson: Lesson) -> str:
     """Say how the lesson's program can end once its bug is fixed."""
     if lesson.program() == lesson.program(is_corrected=True):
         return "This program does all that, so it needs no correction."
-    labels = " or ".join(
-        f'"{answer.label}"' for answer in _ever_possible(lesson, is_corrected=True)
-    )
+
+    answers = _ever_possible(lesson, is_corrected=True)
+    labels = " or ".join(f'"{answer.label}"' for answer in answers)
     return f"For the corrected program, the answer is always {labels}."

@@ -40,8 +40,9 @@ def possible(lesson: Lesson, is_corrected: bool = False) -> dict[str, list[Answe
 
     Without a power cut the file system makes no difference, so the only key is empty then.
     """
+    models = {"": PORTABLE} if lesson.cut == "never" else _MODELS
     by_file_system = {}
-    for name, model in ({"": PORTABLE} if lesson.cut == "never" else _MODELS).items():
+    for name, model in models.items():
         answers = {answer for _, answer in endings(lesson, is_corrected, model)}
         by_file_system[name] = [answer for answer in lesson.answers if answer in answers]
     return by_file_system
@@ -51,20 +52,32 @@ def endings(
     lesson: Lesson, is_corrected: bool = False, model: Model = PORTABLE
 ) -> Iterator[tuple[CrashState, Answer]]:
     """Yield each state in which the program may end, with the answer that describes it."""
+    program = lesson.program(is_corrected)
+    calls = [call for call in program if call.actor != NEXT_PROGRAM]
+    recovery = [call for call in program if call.actor == NEXT_PROGRAM]  # It runs after the crash.
+
     machine = _LessonMachine(lesson)
-    recovery = [call for call in lesson.program(is_corrected) if call.actor == NEXT_PROGRAM]
-    calls = [call for call in lesson.program(is_corrected) if call not in recovery]
     for number, call in enumerate(calls, start=1):
         machine.take(call)
-        if lesson.cut == "any" or number == len(calls):
-            is_cut = lesson.cut != "never"
-            for state in machine.crash_states(model) if is_cut else [cached_state(machine.disk)]:
-                yield state, machine.answer(_recovered(state, recovery))
+
+        # `cut` says when the power fails: after "any" call, at the "end", or "never".
+        if lesson.cut != "any" and number < len(calls):
+            continue
+        if lesson.cut == "never":
+            states = [cached_state(machine.disk)]
+        else:
+            states = machine.crash_states(model)
+        for state in states:
+            yield state, machine.answer(_recovered(state, recovery))
 
 
 def trace_of(lesson: Lesson) -> Trace:
-    """Return the steps of the program under the portable model, with the calls that it lacks."""
-    machine, last = _LessonMachine(lesson), lesson.program()[-1]
+    """Return the steps of the program under the portable model, with the calls that it lacks.
+
+    `lesson.cut` says when the power fails: after "any" call, at the "end", or "never".
+    """
+    machine = _LessonMachine(lesson)
+    last = lesson.program()[-1]
     steps = [Step("", "start", "These files exist at first.", machine.files(is_judged=False))]
     for call in lesson.calls:
         files = steps[-1].files
@@ -72,9 +85,12 @@ def trace_of(lesson: Lesson) -> Trace:
             machine.take(call)
             files = machine.files(is_judged=lesson.cut == "any" or call is last)
         steps.append(Step(call.actor, in_words(call.text), call.why, files, (), call.difference))
+
     bad = [(state, answer) for state, answer in endings(lesson) if not answer.is_good]
     if not bad:
         return Trace(lesson.title, tuple(steps))
+
+    # The last step shows one bad ending. If the power may fail earlier, the first unsafe one does.
     state, answer = bad[0]
     violation = f"{lesson.question} {answer.label.capitalize()}."
     if lesson.cut == "end":
@@ -82,11 +98,8 @@ def trace_of(lesson: Lesson) -> Trace:
         steps.append(Step("", "power cut", "The power fails.", files))
     violating_index = len(steps) - 1
     if lesson.cut == "any":
-        violating_index = next(
-            index
-            for index, step in enumerate(steps)
-            if any(file.has_bad_survivor for file in step.files)
-        )
+        is_unsafe = [any(file.has_bad_survivor for file in step.files) for step in steps]
+        violating_index = is_unsafe.index(True)
         violation = "A power cut after this call can destroy the file. The crosses show how."
     steps[violating_index] = replace(steps[violating_index], violation=violation)
     return Trace(lesson.title, tuple(steps), _mistake(lesson))
@@ -99,7 +112,8 @@ def _mistake(lesson: Lesson) -> str:
         texts = dict.fromkeys(call.text for call in lesson.calls if call.difference is difference)
         calls = [f"`{in_words(text)}`" for text in texts]
         if calls:
-            parts.append(f"{verb} the call{'s' * (len(calls) > 1)} {', '.join(calls)}")
+            noun = "calls" if len(calls) > 1 else "call"
+            parts.append(f"{verb} the {noun} {', '.join(calls)}")
     return f"The program {'. It '.join(parts)}."
 
 
@@ -113,10 +127,13 @@ def _recovered(state: CrashState, recovery: list[Call]) -> CrashState:
 
 
 def _pieces(lesson: Lesson, name: str, content: bytes) -> tuple[Piece, ...]:
-    """Return a piece for each run of one letter. It is torn if the lesson writes no such run."""
-    whole_writes = re.findall(
-        r"\d+[a-z]", " ".join([lesson.files, *(call.text for call in lesson.calls)])
-    )
+    """Return the pieces to draw for a file's content, one for each run of the same byte.
+
+    Lessons write runs of one letter: `500n` is 500 times n. A run of another length is torn.
+    """
+    lesson_text = " ".join([lesson.files, *(call.text for call in lesson.calls)])
+    whole_writes = re.findall(r"\d+[a-z]", lesson_text)
+
     pieces = []
     for letter, run in groupby(content.decode("latin-1")):
         if letter == "\0":
@@ -134,16 +151,16 @@ class _LessonMachine:
         self._lesson = lesson
         self._machine = Machine(start_of(lesson.files))
         self.disk = self._machine.disk
-        self._processes: dict[str, SimFs] = {}
+        self._processes: dict[str, SimFs] = {}  # The keys here and below are actors.
         self._fds: dict[str, int] = {}
-        self._holders: set[str] = set()
+        self._holders: set[str] = set()  # These actors hold a lock.
 
     def take(self, call: Call) -> None:
         """Make one call of the lesson in the simulated process of its actor."""
-        actor, tokens = call.actor, call.text.split()
+        actor = call.actor
         process = self._processes.setdefault(actor, SimFs(self._machine))
-        match tokens:
-            case ["failed-fsync", name]:
+        match call.text.split():
+            case ["failed-fsync", name]:  # The kernel gives up on all unwritten blocks of the file.
                 inode = self.disk.nodes[ROOT].entries[name]
                 self.disk.sync_failed(inode, frozenset(dirty_units(self.disk, inode)))
             case ["open", name]:
@@ -159,11 +176,12 @@ class _LessonMachine:
                 process.overwrite(self._fds[actor], size, bytes_of(content))
             case ["copy", name]:
                 data = process.read(self._fds[actor], 0, process.status(self._fds[actor]).size)
-                self.disk.write(self.disk.create(ROOT, name).number, 0, data)
+                copy = self.disk.create(ROOT, name)
+                self.disk.write(copy.number, 0, data)
             case ["fork" | "thread", child]:
                 self._processes[child] = process.fork(closes=False)
                 self._fds[child] = self._fds[actor]
-            case _:
+            case _:  # This is a call on a path, such as `rename f g`.
                 apply(step_of(call.text), self.disk)
 
     def crash_states(self, model: Model) -> list[CrashState]:
@@ -176,18 +194,24 @@ class _LessonMachine:
         return next(answer for answer in self._lesson.answers if re.search(answer.pattern, text))
 
     def files(self, is_judged: bool) -> tuple[File, ...]:
-        """Return the files and their users. Only a lesson with a power cut shows the disk."""
+        """Return the files to draw, with who has them open and what a power cut may leave.
+
+        With `is_judged`, mark the crash states that count as a bad answer to the lesson's question.
+        """
         names = {inode: name for name, inode in self.disk.nodes[ROOT].entries.items()}
-        cached, users = cached_state(self.disk).files(), dict[str, list[str]]()
+        cached = cached_state(self.disk).files()
+        users: dict[str, list[str]] = {}
         for actor, fd in sorted(self._fds.items()):
             node = self._processes[actor].descriptors()[fd].node
             name = names.get(node.number, "a file without a name")
             cached[name] = bytes(node.data)
             use = f"locked by {actor}" if actor in self._holders else f"open in {actor}"
             users.setdefault(name, []).append(use)
-        states = () if self._lesson.cut == "never" else self.crash_states(PORTABLE)
-        judged_states = [
-            (state.files(), is_judged and not self.answer(state).is_good) for state in states
-        ]
         notes = {name: ", ".join(uses) for name, uses in users.items()}
+
+        judged_states = []
+        if self._lesson.cut != "never":
+            for state in self.crash_states(PORTABLE):
+                is_bad = is_judged and not self.answer(state).is_good
+                judged_states.append((state.files(), is_bad))
         return files_of(cached, judged_states, partial(_pieces, self._lesson), notes)

@@ -18,7 +18,8 @@ class RealDirectory:
 
     def take(self, step: LitmusStep) -> None:
         """Make the one system call of a step."""
-        verb, path = step.verb, self.root / step.path
+        verb = step.verb
+        path = self.root / step.path
         if verb == "create":
             fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
             self._open[os.fstat(fd).st_ino] = fd
@@ -26,7 +27,7 @@ class RealDirectory:
             fd = self._descriptor(path)
             _write(fd, step.data, os.fstat(fd).st_size)
         elif verb == "write":
-            _write(self._descriptor(path), step.data, step.number)
+            _write(self._descriptor(path), step.data, offset=step.number)
         elif verb == "truncate":
             os.ftruncate(self._descriptor(path), step.number)
         elif verb == "fsync":

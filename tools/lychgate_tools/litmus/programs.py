@@ -1,4 +1,4 @@
-"""The litmus programs, which test both the simulated disk and real file systems (F1).
+"""The litmus programs, which test both the simulated disk and real file systems.
 
 They are in `programs.txt`, whose first lines explain the format.
 """
@@ -15,9 +15,12 @@ _STATES = re.compile(r"  (allowed|seen) ([^:]+): ?([^:]*)")
 
 
 def read(text: str) -> list[Litmus]:
-    """Parse the text of `programs.txt`. Raise ValueError for a line that would have no effect."""
+    """Parse the text of `programs.txt`. Raise ValueError for a line that would have no effect.
+
+    A program is a line `NAME | FILES | STEPS`. Indented lines below it list its crash states.
+    """
     programs: list[Litmus] = []
-    unwrapped = re.sub(r"\|\n {4,}", "| ", text)
+    unwrapped = re.sub(r"\|\n {4,}", "| ", text)  # A line that ends in | may go on in the next.
     for line in unwrapped.splitlines():
         if not line.strip() or line.startswith("#"):
             continue

@@ -77,11 +77,13 @@ class _Result(NamedTuple):
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
+    """Add a parser for each action. Those that lack a way to choose tasks get an empty default."""
     parser.set_defaults(ids=[], classes=[], errors=[], all=False)
     choices = parser.add_subparsers(dest="action", metavar="ACTION", required=True)
     for name, (summary, example) in _ACTIONS.items():
         add = add_command(choices, name, summary, f"lychgate dead {example}").add_argument
         add("store", metavar="STORE", help="a directory, or the URL of a database")
+
         if name == "list":
             add("--limit", type=positive, default=50, help="show this many tasks (default: 50)")
         else:
@@ -92,14 +94,15 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
             pattern = partial(add, metavar="PATTERN", action="append", default=[])
             pattern("--class", dest="classes", help="only tasks whose name matches")
             pattern("--error", dest="errors", help="only tasks whose error class matches")
+
         add("--app", metavar="MODULE[:CODEC]", help="take the codec from this module of yours")
         add("--prefix", default="deferred-", help="the file names' prefix (default: %(default)s)")
 
 
 def run(args: argparse.Namespace) -> int:
     """List, show, retry or remove the chosen dead tasks. Fail if a given id has none."""
-    selector_count = sum(map(bool, (args.ids, args.classes or args.errors, args.all)))
-    if args.action in ("retry", "remove") and selector_count != 1:
+    ways_given = [way for way in (args.ids, args.classes or args.errors, args.all) if way]
+    if args.action in ("retry", "remove") and len(ways_given) != 1:
         hint = f"see lychgate dead {args.action} --help"
         raise UserError(f"choose tasks by ids, by filters or with --all ({hint})", ExitCode.USAGE)
 
@@ -120,9 +123,8 @@ def run(args: argparse.Namespace) -> int:
 
     missing = sorted(set(args.ids) - ids)
     for task_id in missing:
-        _print_remark(
-            f"No dead task has the id {plain(task_id)}; `lychgate dead list` shows the ids."
-        )
+        hint = "`lychgate dead list` shows the ids"
+        _print_remark(f"No dead task has the id {plain(task_id)}; {hint}.")
     if missing:
         result = _Result(Status.FAILED, [*result.facts, f"{counted(len(missing), 'id')} not found"])
 
@@ -136,6 +138,7 @@ def _open(args: argparse.Namespace) -> Disk | Sql:
     codec = JsonCodec() if args.app is None else _load_codec(args.app)
     if is_database(args.store, args.prefix):
         return Sql(args.store, pool_size=1, codec=codec)
+
     require_directory(args.store)
     # `Disk` would create a store, and a mistyped path would then seem to have no dead tasks.
     if not os.path.lexists(_dead_file(args)):
@@ -144,6 +147,7 @@ def _open(args: argparse.Namespace) -> Disk | Sql:
             "If both are right, somebody has deleted the dead tasks",
             ExitCode.USAGE,
         )
+
     owner = os.lstat(_dead_file(args)).st_uid
     if args.action == "retry" and owner != os.geteuid():
         raise UserError(
@@ -166,23 +170,27 @@ def _chosen(store: Disk | Sql, args: argparse.Namespace) -> list[DeadTask]:
         without_sets = [pattern.replace("[", "[[]") for pattern in patterns]
         return not patterns or any(fnmatchcase(name, pattern) for pattern in without_sets)
 
+    # A list without filters reads only one page, and one more task to see whether there are more.
     is_first_page = args.action == "list" and not (args.classes or args.errors)
     records = store.list_dead_tasks(args.limit + 1 if is_first_page else None)
-    ids = set(args.ids) or {
-        dead.task_id
-        for dead in records
-        if matches(dead.task_class, args.classes) and matches(dead.error_class, args.errors)
-    }
+
+    ids = set(args.ids)
+    if not ids:
+        for dead in records:
+            if matches(dead.task_class, args.classes) and matches(dead.error_class, args.errors):
+                ids.add(dead.task_id)
     return [dead for dead in records if dead.task_id in ids]
 
 
 def _list(store: Disk | Sql, chosen: list[DeadTask], args: argparse.Namespace) -> _Result:
+    """Print up to --limit of the chosen dead tasks, and say if there are more or none."""
     shown = chosen[: args.limit]
     if args.json:
         for dead in shown:
             print(_as_json(dead))
     elif shown:
         print(table(("id", "died at", "class", "attempts", "error"), map(_as_row, shown)))
+
     if len(chosen) > len(shown):
         _print_remark("There are more dead tasks. To see them, raise --limit.")
     elif not chosen:
@@ -206,27 +214,30 @@ def _retry(store: Disk | Sql, chosen: list[DeadTask], args: argparse.Namespace) 
 
     with Queue(store) as queue, Progress("preparing", len(chosen), "tasks") as progress:
         new_ids = queue.retry_all_dead(with_progress())  # This logs why a task stays dead.
+
+    # `new_ids` maps the old id of each task that was enqueued to its new id.
     by_id = {dead.task_id: dead for dead in chosen}
     for task_id, dead in by_id.items():
         if args.json:
             print(json.dumps({"task_id": task_id, "new_id": new_ids.get(task_id)}))
         if task_id not in new_ids and isinstance(dead.context, Undecodable):
             codec = plain(dead.context.codec)
-            _print_remark(
-                f"{plain(task_id)} needs the codec {codec}; name it with --app MODULE:CODEC."
-            )
+            hint = "name it with --app MODULE:CODEC"
+            _print_remark(f"{plain(task_id)} needs the codec {codec}; {hint}.")
 
     status = Status.OK if len(new_ids) == len(by_id) else Status.FAILED
     return _Result(status, [f"{len(new_ids):,} of {counted(len(by_id), 'task')} requeued"])
 
 
 def _remove(store: Disk | Sql, chosen: list[DeadTask], args: argparse.Namespace) -> _Result:
+    """Remove the chosen dead tasks in the way that needs the least free space."""
     ids = [dead.task_id for dead in chosen]
     if isinstance(store, Disk):  # Each call needs room for the tasks that stay.
         removed = store.remove_dead_tasks(ids)
     else:  # Each transaction needs room in the database's log for the tasks that go.
-        starts = range(0, len(ids), _BATCH_SIZE)
-        removed = sum(store.remove_dead_tasks(ids[start : start + _BATCH_SIZE]) for start in starts)
+        removed = 0
+        for start in range(0, len(ids), _BATCH_SIZE):
+            removed += store.remove_dead_tasks(ids[start : start + _BATCH_SIZE])
 
     if args.json:
         print(json.dumps({"removed": removed}))
@@ -259,7 +270,9 @@ def _load_codec(spec: str) -> Codec:
         reason = f"{type(error).__name__}: {error}".splitlines()[0]
         hint = "run the command where your program can import it, or set PYTHONPATH"
         raise UserError(f"cannot load {module}: {reason}; {hint}", ExitCode.USAGE) from error
-    codecs = [member for key, member in members.items() if name in ("", key) and _is_codec(member)]
+
+    candidates = [members.get(name)] if name else list(members.values())
+    codecs = [candidate for candidate in candidates if _is_codec(candidate)]
     if name and not codecs:
         hint = "name an object that has `name`, `dumps` and `loads`"
         raise UserError(f"{spec} is not a codec; {hint}", ExitCode.USAGE)
@@ -281,6 +294,7 @@ def _as_row(dead: DeadTask) -> tuple[object, ...]:
 
 
 def _as_block(dead: DeadTask) -> str:
+    """Return a dead task as its id, a line for each field that has a value, and its traceback."""
     values = {
         "class": dead.task_class,
         "attempts": str(dead.attempts),
@@ -289,6 +303,7 @@ def _as_block(dead: DeadTask) -> str:
         "error": _error(dead),
         "context": repr(dead.context),
     }
+
     lines = wrapped(plain(dead.task_id))
     for name, value in values.items():
         if value:

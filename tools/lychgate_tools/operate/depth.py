@@ -39,6 +39,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
+    """Print how many tasks wait. Fail if one is later than --late, or if a file was skipped."""
     stats = Stats()
     try:
         if is_database(args.store, args.prefix):
@@ -82,11 +83,14 @@ def _print(depth: Depth, late_s: float | None, problems: list[str]) -> None:
 def _depth_on_disk(path: str, prefix: str, stats: Stats) -> Depth:
     """Read the logs without opening a `Disk`, which would create the dead-letter file."""
     fs = OsFs()
-    directory, prefix = fs.resolve(path), check_prefix(prefix)
+    directory = fs.resolve(path)
+    prefix = check_prefix(prefix)
     with Reporting("listing the directory", directory):
         for foreign_file in check_names(fs, directory, prefix):
             stats.report("foreign_files", not_understood(foreign_file))
         matches = [re.fullmatch(TASK_FILE, name) for name in fs.list_dir(directory)]
+
+    # A wrong prefix must not look like an empty store. The pattern captures each file's prefix.
     prefixes = sorted({match[1] for match in matches if match})
     if prefix not in prefixes:
         hint = f"try --prefix {prefixes[0]!r}" if prefixes else "check the path"

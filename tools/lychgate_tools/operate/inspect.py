@@ -16,6 +16,7 @@ from collections.abc import Iterator
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
+from lychgate.core.lines import HEADER_BYTES
 from lychgate.core.lock import DIRTY_FLAG
 from lychgate.delivery.format import (
     FORMAT_MARKER,
@@ -82,6 +83,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
+    """Print a row for each part of the file, and fail if one is damaged or foreign."""
     path = Path(args.file)
     kind, rows = explain(path, args.name or path.name)
     if args.json:
@@ -121,12 +123,13 @@ def explain(path: Path, name: str) -> tuple[str, list[Row]]:
         if kind in ("WAL", "dead tasks"):
             return kind, list(_lines(path, kind))
         if kind in _FOREIGN:
-            return kind, [Row(0, path.stat().st_size, "foreign", _LEFT_ALONE, False)]
+            return kind, [Row(0, path.stat().st_size, "foreign", _LEFT_ALONE, ok=False)]
         data = path.read_bytes()
     except OSError as error:
         hint = "name one readable file of the store"
         place = "a database" if is_connection_string(str(path)) else path
         raise UserError(f"cannot read {place}: {error.strerror}; {hint}", ExitCode.FAULT) from error
+
     if kind == "segment":
         return kind, list(_segment(data, parse_segment_name(name)))
     if kind == "manifest":
@@ -136,33 +139,50 @@ def explain(path: Path, name: str) -> tuple[str, list[Row]]:
         return kind, [Row(0, len(data), "marker" if ok else "not the marker", shown(data), ok)]
     if kind == "lock file":
         return kind, [_dirty_flag(data)]
-    return kind, [Row(0, len(data), "unknown", f"{_UNKNOWN}: {shown(data)}", False)]
+    return kind, [Row(0, len(data), "unknown", f"{_UNKNOWN}: {shown(data)}", ok=False)]
 
 
 def kind_of(name: str, start: bytes) -> str:
     """Recognise the kind of a file by its name, or else by its first bytes."""
-    final_name = name.removesuffix(".tmp")
-    if parse_segment_name(final_name) is not None:
+    final_name = name.removesuffix(".tmp")  # A temporary file is of the kind that it will become.
+    return _kind_by_name(final_name) or _kind_by_content(start)
+
+
+def _kind_by_name(name: str) -> str | None:
+    """Return the kind of file that has such a name, or None if the name says nothing."""
+    # These are the files of a delivery queue.
+    if parse_segment_name(name) is not None:
         return "segment"
     known = {MANIFEST: "manifest", FORMAT: "format marker", LOCK: "lock file"}
-    if final_name in known:
-        return known[final_name]
-    if final_name.endswith("dead_tasks-0"):
+    if name in known:
+        return known[name]
+
+    # The names of the disk backend's files begin with a prefix that the user chooses.
+    if name.endswith("dead_tasks-0"):
         return "dead tasks"
-    if final_name.endswith("dead_tasks.lock"):
+    if name.endswith("dead_tasks.lock"):
         return "lock file"
-    if _WAL.fullmatch(final_name):
+    if _WAL.fullmatch(name):
         return "WAL"
+
     for kind, pattern in _FOREIGN.items():
-        if pattern.fullmatch(final_name):
+        if pattern.fullmatch(name):
             return kind
+    return None
+
+
+def _kind_by_content(start: bytes) -> str:
+    """Return the kind of file that begins with these bytes, or "unknown"."""
     if start.startswith(MAGIC):
         return "segment"
     if start.startswith(MANIFEST_MAGIC) and len(start) <= MANIFEST_BYTES:
         return "manifest"
     if start == FORMAT_MARKER:
         return "format marker"
-    body = start.partition(b"\n")[0][9:]
+
+    # The disk backend writes lines, each with its checksum in a header.
+    first_line, _, _ = start.partition(b"\n")
+    body = first_line[HEADER_BYTES:]
     if parse_wal(body) is not None:
         return "WAL"
     return "dead tasks" if record_id(body) is not None else "unknown"
@@ -184,23 +204,29 @@ def _segment(data: bytes, segment_id: tuple[int, int] | None) -> Iterator[Row]:
     """
     if segment_id is None:
         detail = "its checksums depend on its original name; give --as NAME"
-        yield Row(0, len(data), "segment", detail, False)
+        yield Row(0, len(data), "segment", detail, ok=False)
         return
-    offset, previous_event = 0, 0
+
+    # Records have consecutive event numbers from 1. We use 0 while the previous one is unknown.
+    previous_event = 0
+    offset = 0
     while offset < len(data):
         decoded = decode(data, offset, Place(*segment_id, offset))
         if isinstance(decoded, Record):
-            has_gap = bool(previous_event) and decoded.event != previous_event + 1
-            detail = _record(decoded) + (
-                f"; event {previous_event + 1} is missing" if has_gap else ""
-            )
-            yield Row(offset, decoded.size, decoded.kind.name.lower(), detail, not has_gap)
-            offset, previous_event = offset + decoded.size, decoded.event
-            continue
-        next_record = later(data, offset, *segment_id)
-        end = len(data) if next_record is None else next_record
-        yield Row(offset, end - offset, "bad record", _bad(decoded, next_record), False)
-        offset, previous_event = end, 0
+            detail = _record(decoded)
+            has_gap = previous_event != 0 and decoded.event != previous_event + 1
+            if has_gap:
+                detail += f"; event {previous_event + 1} is missing"
+            yield Row(offset, decoded.size, decoded.kind.name.lower(), detail, ok=not has_gap)
+            previous_event = decoded.event
+            offset += decoded.size
+        else:  # The damage extends to the next valid record, or to the end of the file.
+            next_record = later(data, offset, *segment_id)
+            end = len(data) if next_record is None else next_record
+            yield Row(offset, end - offset, "bad record", _bad(decoded, next_record), ok=False)
+            previous_event = 0
+            offset = end
+
     if not data:
         yield Row(0, 0, "empty", "the segment was created, but has no record yet")
 
@@ -228,25 +254,28 @@ def _record(record: Record) -> str:
             f"{prefix}, {item.state.name.lower()}, attempts {item.attempts}, until {item.until_ms} "
             f"ms{reason}, {len(item.payload)}-byte payload: {shown(item.payload)}"
         )
+
     if record.kind is Kind.CLAIM and (claim := parse_claim(record.body)) is not None:
-        return f"{prefix}, attempt {claim[0]}, until {claim[1]} ms ({claim[2]} ms)"
+        attempt, until_ms, lease_ms = claim
+        return f"{prefix}, attempt {attempt}, until {until_ms} ms ({lease_ms} ms)"
     if record.kind is Kind.RETRY and (retry := parse_retry(record.body)) is not None:
-        return f"{prefix}, not before {retry[0]} ms ({retry[1]} ms)"
+        until_ms, delay_ms = retry
+        return f"{prefix}, not before {until_ms} ms ({delay_ms} ms)"
     if record.kind is Kind.QUARANTINE:
         return f"{prefix}, reason {shown(record.body)}"
     return prefix
 
 
 def _manifest(data: bytes) -> Row:
+    """Describe a delivery queue's manifest, which selects a log and says how far it must reach."""
     manifest = parse_manifest(data)
-    if isinstance(manifest, str):
-        return Row(0, len(data), "bad manifest", f"{manifest}: {shown(data)}", False)
-    end = (
-        f"at least to byte {manifest.offset} of segment {manifest.segment}"
-        if manifest.segment
-        else ""
-    )
-    log = f"its log goes {end}" if end else "its log may be empty"
+    if isinstance(manifest, str):  # The string says why it is invalid.
+        return Row(0, len(data), "bad manifest", f"{manifest}: {shown(data)}", ok=False)
+
+    if manifest.segment:
+        log = f"its log goes at least to byte {manifest.offset} of segment {manifest.segment}"
+    else:
+        log = "its log may be empty"
     detail = f"generation {manifest.generation}, {log}, the highest item number is {manifest.high}"
     return Row(0, len(data), "manifest", detail)
 
@@ -258,7 +287,9 @@ def _dirty_flag(data: bytes) -> Row:
     """Describe the content of a lock file, which says whether the last change was finished."""
     text = data.decode("latin-1").strip()
     if text.startswith("clean ") and len(data) == len(DIRTY_FLAG):
-        return Row(0, len(data), "dirty flag", f"clean: the last change ended in boot {text[6:]}")
+        boot = text.removeprefix("clean ")
+        return Row(0, len(data), "dirty flag", f"clean: the last change ended in boot {boot}")
+
     known = data in (b"", DIRTY_FLAG, USED_FLAG)
     detail = "dirty: a process is using the files, or the last one did not finish"
     return Row(0, len(data), "dirty flag", detail if known else shown(data), known)
@@ -270,14 +301,14 @@ def _lines(path: Path, kind: str) -> Iterator[Row]:
         for offset, length, body, is_torn in lines_of(file):
             if is_torn:
                 detail = _TORN_WAL_LINE if kind == "WAL" else TORN_DEAD_TASK
-                yield Row(offset, length, "torn line", detail, False)
-            elif body is not None and (description := _line(body, kind)) is not None:
-                yield Row(offset, length, *description)
-            elif body is not None:
-                yield Row(offset, length, "foreign line", f"{_LEFT_ALONE}: {shown(body)}", False)
-            else:
+                yield Row(offset, length, "torn line", detail, ok=False)
+            elif body is None:
                 detail = "its checksum is missing or wrong, so readers skip it"
-                yield Row(offset, length, "damaged line", detail, False)
+                yield Row(offset, length, "damaged line", detail, ok=False)
+            elif description := _line(body, kind):
+                yield Row(offset, length, *description)
+            else:
+                yield Row(offset, length, "foreign line", f"{_LEFT_ALONE}: {shown(body)}", ok=False)
 
 
 def _line(body: bytes, kind: str) -> tuple[str, str] | None:
@@ -285,6 +316,8 @@ def _line(body: bytes, kind: str) -> tuple[str, str] | None:
     if kind == "dead tasks":
         key = record_id(body)
         return None if key is None else ("dead task", f"{shown(key)}: {shown(body)}")
+
+    # A WAL records that a task was added or removed. The Ruby framework Rage writes similar lines.
     record = parse_wal(body)
     if record is None or is_task_of_rage(record):
         return None

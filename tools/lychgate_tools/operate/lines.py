@@ -23,12 +23,19 @@ def lines_of(file: BinaryIO) -> Iterator[Line]:
     """Yield the lines of a file from its start. A line that cannot be valid is not buffered."""
     offset = file.seek(0)
     while piece := file.readline(CHUNK_BYTES):
-        line, length = bytearray(piece), len(piece)
+        line = bytearray(piece)
+        length = len(piece)
+
+        # A long line comes in several pieces. A valid one begins with a checksum and a colon.
         while not piece.endswith(b"\n") and (piece := file.readline(CHUNK_BYTES)):
             length += len(piece)
-            if line[HEADER_BYTES - 1 : HEADER_BYTES] == b":" and length <= LINE_BYTES_MAX:
+            has_header = line[HEADER_BYTES - 1 : HEADER_BYTES] == b":"
+            if has_header and length <= LINE_BYTES_MAX:
                 line += piece
+
         text = bytes(line)
-        is_sound = text.endswith(b"\n") and is_valid(text)
-        yield Line(offset, length, body_of(text) if is_sound else None, not piece.endswith(b"\n"))
+        body = None
+        if text.endswith(b"\n") and is_valid(text):
+            body = body_of(text)
+        yield Line(offset, length, body, is_torn=not piece.endswith(b"\n"))
         offset += length

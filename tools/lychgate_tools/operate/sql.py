@@ -47,6 +47,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
+    """Print the SQL of the tables, apply it, or check their version, and return the exit code."""
     url = args.url or os.environ.get("LYCHGATE_SQL_URL")
     try:
         if args.action == "print":
@@ -66,9 +67,15 @@ def run(args: argparse.Namespace) -> int:
 
 def _print(args: argparse.Namespace, url: str | None) -> int:
     """Print the statements that create or upgrade the tables, without running them."""
-    engine = args.engine or (driver_of(url, os.path.abspath).name if url else "sqlite")
+    if args.engine:
+        engine = args.engine
+    elif url:
+        engine = driver_of(url, os.path.abspath).name
+    else:
+        engine = "sqlite"
     if not 0 <= args.after_version <= VERSION:
         raise UserError(f"--after-version must be a version from 0 to {VERSION}", ExitCode.USAGE)
+
     migration = statements(engine, args.after_version)
     if args.json:
         print_json(
@@ -81,7 +88,7 @@ def _print(args: argparse.Namespace, url: str | None) -> int:
 
 def _apply(args: argparse.Namespace, driver: Driver) -> int:
     """Create or upgrade the tables, and print what has changed."""
-    before, after = apply(driver)
+    before, after = apply(driver)  # These are versions, and 0 means that there were no tables.
     if args.json:
         print_json({"database": driver.shown, "before": before, "version": after})
         return ExitCode.OK

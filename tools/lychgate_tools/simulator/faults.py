@@ -6,9 +6,9 @@ A `SimulatedFault` is one of these:
     was not yet durable, as `loss` says.
   * A short read or write (`keep`, with `code` 0). It transfers fewer bytes, and reports no error.
 
-Real systems do all of these, so the engine must survive them (F2, W9). Some file systems, such as
-ext4 with data=journal, report a lost write only at the *next* fsync. No program can survive that,
-so it is left to the file-system models with lying flushes (`powercut/models.py`).
+Real systems do all of these, so the engine must survive them. Some file systems, such as ext4 with
+data=journal, report a lost write only at the *next* fsync. No program can survive that, so it is
+left to the file-system models with lying flushes (`powercut/models.py`).
 """
 
 from __future__ import annotations
@@ -44,7 +44,9 @@ class SimulatedFault:
     at: int
     """The number of the call that fails. Each process counts its calls from 1."""
     code: int = 0
+    """The errno, or 0 if the call reports no error."""
     keep: int = 0
+    """The number of bytes after which a read or a write returns early, unless it is 0."""
     lasting: Lasting = Lasting.ONCE
     loss: Loss = Loss.CLEAN
     lost: int = -1

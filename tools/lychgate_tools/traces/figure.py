@@ -26,6 +26,18 @@ _LETTER = 7.3
 _BOX_HEIGHT = 20
 _GAP = 3
 _LETTERS_MAX = 26
+_BOX_WIDTH_MIN = 22
+_SIGN_WIDTH = 14  # This is enough for a cross, or for the word "or".
+_TRAY_HEIGHT = _BOX_HEIGHT + 2 * _GAP
+_ROW_PADDING = 6
+_LABEL_LETTERS = 12
+
+# SVG places text by its baseline, which lies this far below the top of its shape.
+_HEADING_BASELINE = 19
+_LABEL_BASELINE = 17
+_BOX_BASELINE = 14
+_HEADING_LINE_HEIGHT = 16
+_LABEL_LINE_HEIGHT = 14
 
 
 class _Shape(NamedTuple):
@@ -45,10 +57,16 @@ def figure(files: Iterable[File], standalone: bool = False) -> str:
     if not shown:
         return ""
     cards = _flow([_card(file) for file in shown], _WIDTH, gap=8)
-    size = f'viewBox="-1 -1 {_WIDTH + 2} {cards.height + 2}" width="{_WIDTH + 2}"'
-    size += f' height="{cards.height + 2}"'
-    namespace = ' xmlns="http://www.w3.org/2000/svg"' if standalone else ""
-    style = f"<style>{_own_style()}</style>" if standalone else ""
+
+    # One more pixel on each side keeps the outlines of the cards from being cut off.
+    width = _WIDTH + 2
+    height = cards.height + 2
+    size = f'viewBox="-1 -1 {width} {height}" width="{width}" height="{height}"'
+
+    namespace = style = ""
+    if standalone:
+        namespace = ' xmlns="http://www.w3.org/2000/svg"'
+        style = f"<style>{_own_style()}</style>"
     label = f'role="img" aria-label="{frame.text(describe(shown))}"'
     return f'<svg{namespace} class="files" {size} {label}>{style}{cards.svg}</svg>'
 
@@ -62,7 +80,8 @@ def describe(files: Iterable[File]) -> str:
         sentences.append(f"{file.name_and_note} in the cache: {in_words(file.cache)}.")
         if file.disk:
             after_crash = "; or ".join(_survivor_in_words(survivor) for survivor in file.disk)
-            after_crash += "; or others" if file.is_sample else ""
+            if file.is_sample:
+                after_crash += "; or others"
             sentences.append(f"{disk_label(file).capitalize()}: {after_crash}.")
     return " ".join(sentences)
 
@@ -99,13 +118,20 @@ def _card(file: File) -> _Shape:
     cache = _row("in the cache", [Survivor(file.cache)])
     height = heading.height + cache.height
     parts = [heading.svg, _moved(cache, 0, heading.height)]
+
     if file.disk:
         disk = _row(disk_label(file), file.disk, file.is_sample)
-        tone = "durable" if len(file.disk) == 1 else "unsure"
-        tone = "unsafe" if file.has_bad_survivor else tone
+        if file.has_bad_survivor:
+            tone = "unsafe"
+        elif len(file.disk) == 1:
+            tone = "durable"
+        else:
+            tone = "unsure"
+        # The row's background is a rectangle whose lower corners are as round as the card's.
         outline = f"M0 {height}h{_WIDTH}v{disk.height - 6}q0 6-6 6H6q-6 0-6-6z"
         parts += [f'<path class="{tone}" d="{outline}"/>', _moved(disk, 0, height)]
         height += disk.height
+
     box = f'width="{_WIDTH}" height="{height}" rx="6"'
     svg = f'<rect class="card" {box}/>{"".join(parts)}<rect class="edge" {box}/>'
     return _Shape(_WIDTH, height, svg)
@@ -113,46 +139,64 @@ def _card(file: File) -> _Shape:
 
 def _heading(file: File) -> _Shape:
     """Draw the name of a file, with its note on the same line if both fit."""
-    letters = int((_WIDTH - 2 * _MARGIN) / _LETTER)
-    lines = [("name", line) for line in textwrap.wrap(file.name, letters)]
+    letters_per_line = int((_WIDTH - 2 * _MARGIN) / _LETTER)
+    lines = [("name", line) for line in textwrap.wrap(file.name, letters_per_line)]
+
     svg = ""
-    if len(file.name) + len(file.note) + 2 > letters:
-        lines += [("remark", line) for line in textwrap.wrap(file.note, letters)]
-    elif file.note:
-        svg = _text("remark end", _WIDTH - _MARGIN, 19, file.note)
-    for index, (kind, line) in enumerate(lines):
-        svg += _text(kind, _MARGIN, 19 + 16 * index, line)
-    return _Shape(_WIDTH, 5 + 16 * len(lines), svg)
+    if len(f"{file.name}  {file.note}") > letters_per_line:
+        lines += [("remark", line) for line in textwrap.wrap(file.note, letters_per_line)]
+    elif file.note:  # The class `end` aligns it to the right.
+        svg = _text("remark end", _WIDTH - _MARGIN, _HEADING_BASELINE, file.note)
+
+    for index, (css_class, line) in enumerate(lines):
+        svg += _text(css_class, _MARGIN, _HEADING_BASELINE + _HEADING_LINE_HEIGHT * index, line)
+    padding = 5
+    return _Shape(_WIDTH, padding + _HEADING_LINE_HEIGHT * len(lines), svg)
 
 
 def _row(label: str, survivors: Sequence[Survivor], has_more: bool = False) -> _Shape:
-    """Draw a label on the left, and the contents that it stands for on the right."""
+    """Draw a label on the left, and a file's possible contents on the right, joined by "or"."""
     room = _WIDTH - 2 * _MARGIN - _LABEL_WIDTH
-    separator = _Shape(14, _BOX_HEIGHT, _text("label", 0, 17, "or"))
-    shapes = [shape for survivor in survivors for shape in (separator, _tray(survivor, room))]
+    separator = _Shape(_SIGN_WIDTH, _BOX_HEIGHT, _text("label", 0, _LABEL_BASELINE, "or"))
+    shapes: list[_Shape] = []
+    for survivor in survivors:
+        if shapes:
+            shapes.append(separator)
+        shapes.append(_tray(survivor, room))
     if has_more:
-        shapes.append(_Shape(56, 26, _text("label", 0, 17, "or others")))
-    trays = _flow(shapes[1:], room, gap=5)
-    lines = textwrap.wrap(label, 12)
-    top = 23 if len(lines) == 1 else 17
-    svg = "".join(
-        _text("label", _MARGIN, top + 14 * index, line) for index, line in enumerate(lines)
-    )
-    svg += _moved(trays, _MARGIN + _LABEL_WIDTH, 6)
-    return _Shape(_WIDTH, trays.height + 12, svg)
+        others = _text("label", 0, _LABEL_BASELINE, "or others")
+        shapes.append(_Shape(width=56, height=_TRAY_HEIGHT, svg=others))
+    trays = _flow(shapes, room, gap=5)
+
+    lines = textwrap.wrap(label, _LABEL_LETTERS)
+    baseline = _LABEL_BASELINE
+    if len(lines) == 1:  # A single line is level with the text of the contents.
+        baseline += _ROW_PADDING
+    svg = ""
+    for index, line in enumerate(lines):
+        svg += _text("label", _MARGIN, baseline + _LABEL_LINE_HEIGHT * index, line)
+
+    svg += _moved(trays, _MARGIN + _LABEL_WIDTH, _ROW_PADDING)
+    return _Shape(_WIDTH, trays.height + 2 * _ROW_PADDING, svg)
 
 
 def _tray(survivor: Survivor, room: int) -> _Shape:
     """Draw one content of a file. A bad one gets a sign, because colour alone is not enough."""
-    boxes = [_box(piece.kind, _piece_in_words(piece)) for piece in survivor.content or ()]
-    boxes = boxes or [_box("nothing", in_words(survivor.content))]
+    if survivor.content:
+        boxes = [_box(piece.kind, _piece_in_words(piece)) for piece in survivor.content]
+    else:  # The file is empty, or does not exist.
+        boxes = [_box("nothing", in_words(survivor.content))]
+
+    css_class = "tray absent" if survivor.content is None else "tray"
     if survivor.is_bad:
-        boxes.append(_Shape(14, _BOX_HEIGHT, '<path class="cross" d="M2 6l8 8m0-8l-8 8"/>'))
+        css_class += " lost"
+        cross = '<path class="cross" d="M2 6l8 8m0-8l-8 8"/>'
+        boxes.append(_Shape(_SIGN_WIDTH, _BOX_HEIGHT, cross))
+
     inner = _flow(boxes, room - 2 * _GAP, _GAP)
-    width, height = inner.width + 2 * _GAP, inner.height + 2 * _GAP
-    kind = "tray absent" if survivor.content is None else "tray"
-    kind += " lost" if survivor.is_bad else ""
-    outline = f'<rect class="{kind}" width="{width}" height="{height}" rx="5"/>'
+    width = inner.width + 2 * _GAP
+    height = inner.height + 2 * _GAP
+    outline = f'<rect class="{css_class}" width="{width}" height="{height}" rx="5"/>'
     return _Shape(width, height, outline + _moved(inner, _GAP, _GAP))
 
 
@@ -160,26 +204,32 @@ def _box(kind: str, text: str) -> _Shape:
     """Draw one piece of a file as a labelled box. A torn write gets a jagged edge."""
     if len(text) > _LETTERS_MAX:
         text = f"{text[: _LETTERS_MAX - 1]}…"
-    width = max(22, round(len(text) * _LETTER) + 10)
-    if kind == "torn":
+    width = max(_BOX_WIDTH_MIN, round(len(text) * _LETTER) + _MARGIN)
+    middle = width // 2
+    if kind == "nothing":  # Words such as "empty" stand without a box.
+        return _Shape(width, _BOX_HEIGHT, _text("piece nothing", middle, _BOX_BASELINE, text))
+
+    label = _text("piece", middle, _BOX_BASELINE, text)
+    if kind == "torn":  # The teeth of the right edge stick out by 4 pixels.
         outline = f'<path class="torn" d="M0 0h{width}l4 4-4 4 4 4-4 4 4 4H0z"/>'
-        return _Shape(width + 4, _BOX_HEIGHT, outline + _text("piece", width // 2, 14, text))
-    if kind == "nothing":
-        return _Shape(width, _BOX_HEIGHT, _text("piece nothing", width // 2, 14, text))
-    radius = 10 if kind == "flag" else 3
+        return _Shape(width + 4, _BOX_HEIGHT, outline + label)
+
+    radius = _BOX_HEIGHT // 2 if kind == "flag" else 3
     outline = f'<rect class="{kind}" width="{width}" height="{_BOX_HEIGHT}" rx="{radius}"/>'
-    return _Shape(width, _BOX_HEIGHT, outline + _text("piece", width // 2, 14, text))
+    return _Shape(width, _BOX_HEIGHT, outline + label)
 
 
 def _flow(shapes: Sequence[_Shape], room: int, gap: int) -> _Shape:
     """Put shapes side by side, and begin a new line where the next one does not fit."""
-    x = y = width = height = 0
+    x = y = 0  # The next shape goes here.
+    width = height = 0  # This is the size of all shapes so far.
     svg = ""
     for shape in shapes:
         if x and x + shape.width > room:
             x, y = 0, height + gap
         svg += _moved(shape, x, y)
-        width, height = max(width, x + shape.width), max(height, y + shape.height)
+        width = max(width, x + shape.width)
+        height = max(height, y + shape.height)
         x += shape.width + gap
     return _Shape(width, height, svg)
 
@@ -196,9 +246,13 @@ def _own_style() -> str:
     """Return the style of a picture, with those colours of the pages that it uses."""
 
     def if_used(declaration: re.Match[str]) -> str:
-        return declaration[0] if f"var({declaration[1]})" in STYLE else ""
+        variable = declaration[1]
+        return declaration.group() if f"var({variable})" in STYLE else ""
 
     # The shared style sheet declares all its colours before its first rule, which is `* { … }`.
-    colours = re.sub(r"(--[\w-]+):[^;]*;", if_used, frame.style().partition("* {")[0])
+    all_colours, _, _ = frame.style().partition("* {")
+    colours = re.sub(r"(--[\w-]+):[^;]*;", if_used, all_colours)
+
+    # Remove the comments and what only a surrounding page needs, and then needless white space.
     style = re.sub(r"/\*.*?\*/|color-scheme: light dark;|\.files ", "", colours + STYLE, flags=re.S)
     return re.sub(r"\s*([{};:,])\s*", r"\1", style).strip()

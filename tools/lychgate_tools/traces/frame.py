@@ -37,6 +37,7 @@ def page(title: str, body: str, own_style: str = "", about: str = "") -> str:
 
 
 def document(title: str, head: str, body: str) -> str:
+    """Return a whole HTML document. `title` is plain text, and `head` and `body` are HTML."""
     return f"""<!doctype html>
 <html lang="en">
 <head>

@@ -31,7 +31,7 @@ def columns() -> int:
 
 
 def say(text: str) -> None:
-    """Print lines. One that begins with a tick or a cross is coloured."""
+    """Print lines, in ASCII if stdout needs that. A leading tick or cross colours its line."""
     for line in text.split("\n"):
         tone = {"✗": "bad", "✓": "good"}.get(line.lstrip()[:1])
         try:

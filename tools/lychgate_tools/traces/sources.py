@@ -22,20 +22,28 @@ _LINES_MAX = 40
 
 
 def changed(correct: Excerpt, lines: Sequence[str], marked: int | None = None) -> Excerpt:
-    """Show `lines` as their difference from the correct ones. `marked` is an index of `lines`."""
+    """Return the correct excerpt, annotated with the diff that turns it into `lines`.
+
+    `marked` is the index in `lines` of a line to highlight. An excerpt counts lines as its file
+    does, and keeps each added line with the number of the line before it.
+    """
     removed: set[int] = set()
     added: list[tuple[int, str]] = []
     marks: set[int] = set()
+
     matcher = SequenceMatcher(None, correct.lines, lines, autojunk=False)
-    for tag, old, old_end, new, new_end in matcher.get_opcodes():
+    for tag, old_start, old_end, new_start, new_end in matcher.get_opcodes():
+        numbers = range(correct.first + old_start, correct.first + old_end)
         if tag != "equal":
-            removed.update(range(correct.first + old, correct.first + old_end))
-            after = correct.first + old_end - 1
-            # A mutant leaves a blank line or `pass` where it only deletes a line.
-            kept = (line for line in lines[new:new_end] if line.split()[:1] not in ([], ["pass"]))
-            added += [(after, line) for line in kept]
-        elif marked is not None and new <= marked < new_end:
-            marks.add(correct.first + old + marked - new)
+            removed.update(numbers)
+            for line in lines[new_start:new_end]:
+                # A mutant leaves a blank line or `pass` where it only deletes a line.
+                words = line.split()
+                if words and words[0] != "pass":
+                    added.append((numbers.stop - 1, line))
+        elif marked is not None and new_start <= marked < new_end:
+            marks.add(numbers[marked - new_start])
+
     return replace(correct, marked=frozenset(marks), removed=frozenset(removed), added=tuple(added))
 
 
@@ -53,7 +61,8 @@ def definitions(path: str, source: str) -> dict[str, Excerpt]:
     excerpts = {}
     for name, (first, body) in read_module(source).definitions.items():
         length = min(body.rstrip().count("\n") + 1, _LINES_MAX)
-        excerpts[name] = Excerpt(path, first, lines[first - 1 : first - 1 + length])
+        start = first - 1  # Line numbers count from 1.
+        excerpts[name] = Excerpt(path, first, lines[start : start + length])
     return excerpts
 
 
@@ -64,15 +73,19 @@ def definition(model: TlcModel, module: str, name: str) -> Excerpt:
 
 
 def program(source: Source, module: str, name: str) -> Iterator[str]:
-    """Yield the steps of a definition that concatenates sequences of the names of actions."""
+    r"""Yield the actions that a TLA+ definition lists, as in `Add == <<"Lock">> \o Heal`.
+
+    `\o` concatenates sequences. A name such as Heal stands for another definition of this form.
+    """
     defining_module = source.defining(module, name)
     if defining_module is None:
         return
-    _, body = source.modules[defining_module].definitions[name]
+
+    body = source.modules[defining_module].definitions[name].body
     for part in map(str.strip, body.split("\\o")):
         if re.fullmatch(SEQUENCE, part):
-            yield from (
-                action for action in re.findall(r"\w+", part) if source.defining(module, action)
-            )
+            for action in re.findall(r"\w+", part):
+                if source.defining(module, action):
+                    yield action
         else:
             yield from program(source, module, part)
