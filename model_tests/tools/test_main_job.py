@@ -191,7 +191,7 @@ def test_ctrl_c_ends_the_run_and_all_that_it_has_started(tmp_path: Path) -> None
     time.sleep(0.5)  # This lets the children begin their work, and any moment of it must do.
     job.send_signal(signal.SIGINT)
     _, err = job.communicate(timeout=120)
-    assert (job.returncode, err.splitlines()[-1]) == (130, b"./dev: interrupted")
+    assert (job.returncode, err.splitlines()[-1]) == (130, b"./run: interrupted")
     assert b"Traceback" not in err
     assert survivors(tmp_path) == []
     assert not (reports / "index.html").exists()
