@@ -1,7 +1,10 @@
 """Traces that people can read, as a web page or as text.
 
-`trace.py` defines the one form of a trace. Each `from_*.py` builds it from one source, with the
-help of `disk.py`, `file_contents.py` and `sources.py`. `draw.py` and `figure.py` draw it,
-`terminal.py` makes text of it, and `output.py` writes the result. `frame.py` has the HTML around
-every page. `lessons/` has the lessons of the command in `explain.py`.
+trace                       defines the one form of a trace
+from_tlc, from_dead_letter  build one from a counterexample of any module, or of DeadLetter.tla
+disk, file_contents         work out what the files contain, and what a power cut may leave
+sources                     quotes the code that takes a step
+draw, figure, frame         make HTML of a trace, SVG of its files, and the page around them
+terminal                    makes text of a trace
+output                      writes a page to a file, or text to the terminal
 """
