@@ -16,7 +16,7 @@ from itertools import islice
 from lychgate_conformance.powercut.listing import Cuts
 from lychgate_conformance.powercut.models import FILE_SYSTEMS
 from lychgate_conformance.powercut.replay import Cut, Replayer
-from lychgate_conformance.powercut.timeline import MissingSync, Timeline, sync_for
+from lychgate_conformance.powercut.timeline import MissingSync, SyncTarget, Timeline, sync_target
 
 IsBad = Callable[[Cut], bool]
 
@@ -59,73 +59,80 @@ def blame(timeline: Timeline, cut: Cut, is_bad: IsBad) -> Blame:
     """
     moments = timeline.replay.moments
     cut = _least_lost(timeline, cut, is_bad)
-    first_loss = min(
-        (at for positions in _losses(timeline, cut).values() for at in positions), default=0
-    )
-    # Both are indices into `moments`, and -1 means that even the first moment may be bad.
-    good, bad = bisect_right(moments, first_loss) - 1, bisect_left(moments, cut.at)
-    if not _losses(timeline, cut):
-        good = -1
+    first_bad = _first_bad_moment(timeline, cut, is_bad)
+    cut = _least_lost(timeline, within(timeline, cut, moments[first_bad]), is_bad)
+
+    # A sync before the last call can save only what was changed before that call.
+    before_call = moments[max(0, first_bad - 1)]
+    first_losses = _first_losses(timeline, cut)
+    candidates = [target for target, index in first_losses.items() if index < before_call]
+    if not candidates:
+        return Blame(cut, None)
+
+    latest = max(candidates, key=lambda target: first_losses[target])
+    return Blame(cut, MissingSync(before_call, latest.scope, latest.inode))
+
+
+def _first_bad_moment(timeline: Timeline, cut: Cut, is_bad: IsBad) -> int:
+    """Bisect for the earliest moment at which the losses of a cut are bad, and return its index."""
+    moments = timeline.replay.moments
+    bad = bisect_left(moments, cut.at)
+
+    # The search begins where the first lost change had not been made yet.
+    first_losses = _first_losses(timeline, cut)
+    good = -1  # If nothing is lost, even the first moment may be bad.
+    if first_losses:
+        good = bisect_right(moments, min(first_losses.values())) - 1
+
     while bad - good > 1:
         middle = (good + bad) // 2
         if is_bad(within(timeline, cut, moments[middle])):
             bad = middle
         else:
             good = middle
-    cut = _least_lost(timeline, within(timeline, cut, moments[bad]), is_bad)
-    before = moments[max(0, bad - 1)]
-    earlier_losses = [
-        (min(positions), sync)
-        for sync, positions in _losses(timeline, cut).items()
-        if min(positions) < before
-    ]
-    if not earlier_losses:
-        return Blame(cut, None)
-    _, target = max(earlier_losses, key=lambda loss: loss[0])
-    return Blame(cut, MissingSync(before, target.scope, target.inode))
+    return bad
 
 
-def _lost_by_sync(timeline: Timeline, cut: Cut) -> dict[MissingSync, set[int]]:
+def _lost_by_sync(timeline: Timeline, cut: Cut) -> dict[SyncTarget, set[int]]:
     """Group the changes that a crash loses, wholly or in part, by the sync that covers them.
 
     Leave out those that a failed sync has already discarded, because no later sync saves them.
     """
-    groups: defaultdict[MissingSync, set[int]] = defaultdict(set)
+    groups: defaultdict[SyncTarget, set[int]] = defaultdict(set)
     for number in sorted({*cut.lost, *_torn(timeline, cut)}):
-        if timeline.discarded.get(number, cut.at + 1) > cut.at:
-            groups[sync_for(timeline.replay.changes[number], 0)].add(number)
+        is_discarded = number in timeline.discarded and timeline.discarded[number] <= cut.at
+        if not is_discarded:
+            target = sync_target(timeline.replay.changes[number])
+            groups[target].add(number)
     return groups
 
 
-def _losses(timeline: Timeline, cut: Cut) -> dict[MissingSync, list[int]]:
-    """Map each sync that would prevent a loss to the log positions of the changes that it saves."""
+def _first_losses(timeline: Timeline, cut: Cut) -> dict[SyncTarget, int]:
+    """Map each file or directory that loses changes to the log position of the first of them."""
     changes = timeline.replay.changes
     groups = _lost_by_sync(timeline, cut)
-    return {sync: [changes[number].index for number in numbers] for sync, numbers in groups.items()}
+    return {target: changes[min(numbers)].index for target, numbers in groups.items()}
 
 
 def _torn(timeline: Timeline, cut: Cut) -> list[int]:
     """Return the first change of the torn write, if there is one."""
     if cut.tear is None:
         return []
-    replay = timeline.replay
-    file_changes = replay.of_file[replay.disk.writes[cut.tear.call].inode]
-    return [
-        file_changes[
-            bisect_left(file_changes, cut.tear.call, key=lambda number: replay.changes[number].call)
-        ]
-    ]
+    return [timeline.replay.first_change_of(cut.tear)]
 
 
 def within(timeline: Timeline, cut: Cut, at: int) -> Cut:
     """Return what remains of a crash on another timeline, or at an earlier moment."""
-    remaining = timeline.losing(
-        at, (number for number in cut.lost if number in timeline.settled_at)
-    )
-    for number in _torn(timeline, cut):
-        end = timeline.replay.end_of(number)
-        if at == end or end < at < timeline.settled_at[number]:
-            return remaining._replace(tear=cut.tear)
+    on_timeline = [number for number in cut.lost if number in timeline.settled_at]
+    remaining = timeline.losing(at, on_timeline)
+    if cut.tear is None:
+        return remaining
+
+    # A write can be torn while it is under way, and afterwards until it is durable.
+    torn = timeline.replay.first_change_of(cut.tear)
+    written_at = timeline.replay.end_of(torn)
+    if at == written_at or written_at < at < timeline.settled_at[torn]:
+        return remaining._replace(tear=cut.tear)
     return remaining
 
 
@@ -134,6 +141,7 @@ def _least_lost(timeline: Timeline, cut: Cut, is_bad: IsBad) -> Cut:
 
     Whole halves are tried first, so that a thousand files need only a few calls of `is_bad`.
     """
+    # A group holds the lost changes of one file or directory. The first attempt restores all.
     todo = [list(_lost_by_sync(timeline, cut).values())]
     while todo:
         groups = todo.pop()
@@ -141,10 +149,12 @@ def _least_lost(timeline: Timeline, cut: Cut, is_bad: IsBad) -> Cut:
         smaller = timeline.keeping(cut.at, cut.lost, restored)
         if restored.isdisjoint(_torn(timeline, cut)):
             smaller = smaller._replace(tear=cut.tear)
+
         if smaller == cut or is_bad(smaller):
             cut = smaller
         elif len(groups) > 1:
-            todo += [groups[: len(groups) // 2], groups[len(groups) // 2 :]]
+            half = len(groups) // 2
+            todo += [groups[:half], groups[half:]]
     return cut
 
 
@@ -158,13 +168,21 @@ def suggest(
     syncs: list[MissingSync] = []
     fixed = timeline
     for cut in sorted(bad, key=lambda cut: (cut.at, len(cut.lost))):
-        while is_bad(cut := within(fixed, cut, cut.at)):
-            cause = blame(fixed, cut, is_bad)
-            if cause.sync is None or len(syncs) == syncs_max:
-                return Fix(tuple(syncs), cause.cut, cause.sync is not None)
+        # Each new sync saves some of what the crash has lost. Add syncs until the rest is harmless.
+        remaining = within(fixed, cut, cut.at)
+        while is_bad(remaining):
+            cause = blame(fixed, remaining, is_bad)
+            if cause.sync is None:
+                return Fix(tuple(syncs), left=cause.cut)
+            if len(syncs) == syncs_max:
+                return Fix(tuple(syncs), left=cause.cut, is_cut_short=True)
+
             syncs.append(cause.sync)
             fixed = fixed.with_syncs([cause.sync])
-    return Fix(tuple(sorted(syncs, key=lambda sync: sync.at)), None)
+            remaining = within(fixed, remaining, cut.at)
+
+    syncs.sort(key=lambda sync: sync.at)
+    return Fix(tuple(syncs), left=None)
 
 
 def prove(
@@ -182,8 +200,9 @@ def prove(
     known_bad = list(bad)
     for _ in range(_ROUNDS_MAX):
         fix = suggest(timeline, known_bad, is_bad, syncs_max)
-        if fix.left is not None:
+        if fix.left is not None:  # A known state stays bad even with these syncs.
             return fix, 0
+
         still_bad, state_count = search(timeline.with_syncs(fix.syncs))
         if not still_bad:
             return fix, state_count

@@ -25,6 +25,11 @@ BLOCK_BYTES = 4096
 """The modelled file systems allocate space in blocks of this size."""
 
 
+def round_up(size: int, unit: int) -> int:
+    """Return the smallest multiple of `unit` that is at least `size`."""
+    return (size + unit - 1) // unit * unit
+
+
 class OpKind(enum.Enum):
     """The kind of an inode."""
 
@@ -132,14 +137,21 @@ class Sync(_Logged):
     failed: bool = False
 
     def covers(self, op: UnitWrite | SizeSet, unit: int) -> bool:
-        """Return True if this sync of a file makes an earlier change of that file durable."""
+        """Return True if this sync of a file makes an earlier change of that file durable.
+
+        `unit` is the size of a page in bytes, whereas `op.unit` is the number of a page.
+        """
         if self.began is not None and op.index >= self.began:
-            return False
+            return False  # Another thread made the change while the sync was running.
         if self.span is None:
             return True
+
+        # The sync covers only a range of bytes, and the growth that makes them readable.
         if isinstance(op, SizeSet):
             return op.before < self.span.stop
-        return self.span.start // unit <= op.unit <= (self.span.stop - 1) // unit
+        first_page = self.span.start // unit
+        last_page = (self.span.stop - 1) // unit
+        return first_page <= op.unit <= last_page
 
 
 @dataclass(slots=True)
@@ -266,7 +278,8 @@ class Recorder:
         """Give a node bytes that are durable already, and bytes hidden beyond its end."""
         assert not self.log, "a mounted disk changes by calls only"
         node.data[:] = data
-        node.base_raw, node.base_size = data + hidden, len(data)
+        node.base_raw = data + hidden
+        node.base_size = len(data)
 
     # --- names ----------------------------------------------------------------------------------
 
@@ -293,36 +306,46 @@ class Recorder:
 
     def rename(self, parent: int, name: str, to_parent: int, to_name: str) -> None:
         """Move a directory entry, and replace any entry that has the new name."""
-        source, target = self.nodes[parent].entries, self.nodes[to_parent].entries
-        inode, replaced = source[name], target.get(to_name)
+        source = self.nodes[parent].entries
+        target = self.nodes[to_parent].entries
+        inode = source[name]
+        replaced = target.get(to_name)
         call = self._call()
         if inode == replaced:
             return  # POSIX says that a rename between two names of one file does nothing.
+
         del source[name]
         target[to_name] = inode
         if replaced is not None:
             self.nodes[replaced].links -= 1
-        self.log.append(
-            Rename(len(self.log), call, parent, name, to_parent, to_name, inode, replaced)
-        )
+
+        index = len(self.log)
+        self.log.append(Rename(index, call, parent, name, to_parent, to_name, inode, replaced))
 
     def move_in(self, inode: int, parent: int, name: str) -> None:
         """Rename an inode from a directory that is not on this disk."""
         entries = self.nodes[parent].entries
-        replaced, entries[name] = entries.get(name), inode
+        replaced = entries.get(name)
+        entries[name] = inode
         self.nodes[inode].links += 1
         if replaced is not None:
             self.nodes[replaced].links -= 1
-        index, call = len(self.log), self._call()
-        self.log.append(Rename(index, call, parent, NO_NAME, parent, name, inode, replaced))
+
+        index = len(self.log)
+        self.log.append(Rename(index, self._call(), parent, NO_NAME, parent, name, inode, replaced))
 
     def exchange(self, parent: int, name: str, to_parent: int, to_name: str) -> None:
         """Swap the inodes of two names."""
-        source, target = self.nodes[parent].entries, self.nodes[to_parent].entries
-        inode, other = source[name], target[to_name]
+        source = self.nodes[parent].entries
+        target = self.nodes[to_parent].entries
+        inode = source[name]
+        other = target[to_name]
         source[name], target[to_name] = other, inode
-        index, call = len(self.log), self._call()
-        self.log.append(Rename(index, call, parent, name, to_parent, to_name, inode, other, True))
+
+        index = len(self.log)
+        call = self._call()
+        swap = Rename(index, call, parent, name, to_parent, to_name, inode, other, exchanges=True)
+        self.log.append(swap)
 
     def set_mode(self, inode: int, mode: int) -> None:
         """Note the permissions of a real file. No crash loses them."""
@@ -335,25 +358,39 @@ class Recorder:
         call = self._call()
         if not data:
             return
-        node, log, unit = self.nodes[inode], self.log, self.unit
-        buffer = node.data
-        before, end = len(buffer), offset + len(data)
-        if offset > before:
-            buffer.extend(bytes(offset - before))
-        old = bytes(buffer[offset : min(end, before)])
-        buffer[offset:end] = data
-        self.writes[call] = WriteCall(call, inode, offset, data, old, before)
-        for number in range(offset // unit, (end - 1) // unit + 1):
-            version = node.versions[number] = node.versions.get(number, 0) + 1
-            content = bytes(buffer[number * unit : (number + 1) * unit])
-            log.append(UnitWrite(len(log), call, inode, number, version, content))
-        if end > before:
-            self._grow(call, inode, before, end)
+
+        # Every process sees the bytes at once. We keep the old ones in case the write is torn.
+        node = self.nodes[inode]
+        old_size = len(node.data)
+        end = offset + len(data)
+        if offset > old_size:
+            node.data.extend(bytes(offset - old_size))  # A hole reads as NULs.
+        overwritten = bytes(node.data[offset : min(end, old_size)])
+        node.data[offset:end] = data
+        self.writes[call] = WriteCall(call, inode, offset, data, overwritten, old_size)
+
+        # The disk gets whole pages, and the new size after them.
+        first_page = offset // self.unit
+        last_page = (end - 1) // self.unit
+        for page in range(first_page, last_page + 1):
+            self._log_page(call, node, page)
+        if end > old_size:
+            self._grow(call, inode, old_size, end)
+
+    def _log_page(
+        self, call: int, node: Node, page: int, *, zeroing: bool = False, freed: bool = False
+    ) -> None:
+        """Log the present content of a file's page as the next version of that page."""
+        version = node.versions.get(page, 0) + 1
+        node.versions[page] = version
+        content = bytes(node.data[page * self.unit : (page + 1) * self.unit])
+        index = len(self.log)
+        self.log.append(UnitWrite(index, call, node.number, page, version, content, zeroing, freed))
 
     def _grow(self, call: int, inode: int, before: int, end: int) -> None:
         """Log a file's growth: first up to the end of its last block, and then into new blocks."""
         log = self.log
-        block_end = -(-before // BLOCK_BYTES) * BLOCK_BYTES
+        block_end = round_up(before, BLOCK_BYTES)
         if before < block_end:
             inside = min(block_end, end)
             log.append(SizeSet(len(log), call, inode, before, inside, Growth.IN))
@@ -364,24 +401,20 @@ class Recorder:
     def truncate(self, inode: int, size: int) -> None:
         """Set a file's size. Unless it grows, first log the zeroing of the units beyond its end."""
         call = self._call()
-        node, log, unit = self.nodes[inode], self.log, self.unit
-        buffer, before = node.data, len(node.data)
-        if size > before:
-            buffer.extend(bytes(size - before))
-            log.append(SizeSet(len(log), call, inode, before, size, Growth.STRETCH))
+        node = self.nodes[inode]
+        old_size = len(node.data)
+        if size > old_size:
+            node.data.extend(bytes(size - old_size))
+            self.log.append(SizeSet(len(self.log), call, inode, old_size, size, Growth.STRETCH))
             return
-        del buffer[size:]
-        # This rounds up, so `last` is the first unit that needs no zeroing.
-        last = -(-max(before, len(node.base_raw)) // unit)
-        for number in range(size // unit, last):
-            content = bytes(buffer[number * unit : (number + 1) * unit])
-            version = node.versions[number] = node.versions.get(number, 0) + 1
-            log.append(
-                UnitWrite(
-                    len(log), call, inode, number, version, content, True, number * unit >= size
-                )
-            )
-        log.append(SizeSet(len(log), call, inode, before, size, Growth.CUT))
+
+        # `base_raw` includes bytes that an earlier crash has left beyond the end. They go too.
+        del node.data[size:]
+        occupied = round_up(max(old_size, len(node.base_raw)), self.unit)
+        for page in range(size // self.unit, occupied // self.unit):
+            is_beyond_end = page * self.unit >= size
+            self._log_page(call, node, page, zeroing=True, freed=is_beyond_end)
+        self.log.append(SizeSet(len(self.log), call, inode, old_size, size, Growth.CUT))
 
     # --- syncs and outputs ----------------------------------------------------------------------
 
@@ -393,7 +426,11 @@ class Recorder:
         span: range | None = None,
         began: int | None = None,
     ) -> None:
-        """Record a sync that returned success."""
+        """Record a sync that returned success.
+
+        A `hollow` sync follows a failed one, and may have no effect. `span` limits the sync to a
+        range of bytes. `began` is the length of the log at its start, if the log has grown since.
+        """
         self.log.append(Sync(len(self.log), self._call(), scope, inode, hollow, span, began))
 
     def directory_sync_failed(self, inode: int) -> None:
@@ -408,14 +445,14 @@ class Recorder:
     ) -> None:
         """Record a failed sync, after which the cache counts unwritten data as clean."""
         self.log.append(
-            SyncFailed(len(self.log), self._call(), inode, lost_units, lost_names, False)
+            SyncFailed(len(self.log), self._call(), inode, lost_units, lost_names, reverted=False)
         )
 
     def sync_reverted(self, inode: int, durable: bytes) -> None:
         """Record a failed sync, after which the cache shows the durable state again."""
         self.nodes[inode].data[:] = durable
         self.log.append(
-            SyncFailed(len(self.log), self._call(), inode, frozenset(), frozenset(), True)
+            SyncFailed(len(self.log), self._call(), inode, frozenset(), frozenset(), reverted=True)
         )
 
     def ack(self, what: object) -> None:

@@ -15,7 +15,7 @@ A verdict uses `portable`. The models of real file systems say where a bug can h
 follow the name of a model, as in `portable+512` or `xfs+lying`:
 
     512, 1    The device writes this many bytes atomically, instead of 4096.
-    lying       A sync makes nothing durable. Every store must then fail, which tests the suite.
+    lying     A sync makes nothing durable. Every store must then fail, which tests the suite.
 """
 
 from __future__ import annotations
@@ -75,15 +75,21 @@ class Model:
         crash may lose the directory's names only until the next change in the log. For the same
         reason, a sync cannot have been `hollow` (successful but void) if a change follows it.
         """
-        # The moment just after the micro-op `log[N]` is N + 1.
-        later = (at + 1 for at in range(sync.index, len(log)) if isinstance(log[at], Change))
         if self.lying_flush:
             return None
         if sync.failed:
-            return next(later, None)
-        if sync.hollow and self.hollow_syncs and next(later, None) is None:
+            return _after_next_change(log, sync.index)
+        if sync.hollow and self.hollow_syncs and _after_next_change(log, sync.index) is None:
             return None
-        return sync.index + 1
+        return sync.index + 1  # A moment is a length of the log, so this is just after the sync.
+
+
+def _after_next_change(log: Sequence[MicroOp], start: int) -> int | None:
+    """Return the moment just after the first change from `log[start]` on, if there is one."""
+    for index in range(start, len(log)):
+        if isinstance(log[index], Change):
+            return index + 1
+    return None
 
 
 PORTABLE = Model(

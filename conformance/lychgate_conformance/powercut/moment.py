@@ -26,9 +26,12 @@ class Moment:
 
     def states(self) -> list[CrashState]:
         """Return every state that the crash may leave."""
+        # States are equal even if they hide different bytes beyond the end of a file. Of equal
+        # states we prefer one that hides some, because a second crash may expose them.
         states: dict[CrashState, CrashState] = {}
-        for state in map(self._replay.files, self._cuts(self._timeline.numbers)):
-            if state.hidden or state not in states:  # A second crash may expose hidden bytes.
+        for cut in self._cuts(self._timeline.numbers):
+            state = self._replay.files(cut)
+            if state.hidden or state not in states:
                 states[state] = state
         return list(states.values())
 
@@ -63,8 +66,12 @@ class Moment:
 
     def _entries(self, wanted: list[tuple[int, str]], cut: Cut) -> dict[str, int]:
         """Map those of the wanted directory entries that survive a power cut to their inodes."""
-        inodes = ((entry[1], self._replay.inode_of(entry, cut)) for entry in wanted)
-        return {name: inode for name, inode in inodes if inode is not None}
+        inodes = {}
+        for directory, name in wanted:
+            inode = self._replay.inode_of((directory, name), cut)
+            if inode is not None:
+                inodes[name] = inode
+        return inodes
 
     def _bytes(self, inode: int, cut: Cut) -> bytes:
         content = self._replay.content(self._replay.image_of(inode, cut))

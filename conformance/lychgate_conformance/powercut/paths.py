@@ -27,12 +27,17 @@ def failure(code: int, path: str | None = None) -> OSError:
     return OSError(code, os.strerror(code), path)
 
 
+def name_stack(path: str) -> list[str]:
+    """Return the names in a path in reverse, so that `pop` gives the next one to look up."""
+    return [name for name in reversed(path.split("/")) if name not in ("", ".")]
+
+
 class MountedDisk:
     """A view of a simulated disk that finds its inodes by their paths."""
 
     def __init__(self, disk: Recorder) -> None:
         self.disk = disk
-        self._dirs: dict[str, int] = {"": ROOT, "/": ROOT}
+        self._cached_dirs: dict[str, int] = {"": ROOT, "/": ROOT}
         self._nodes_seen = 0
         self._links = False
 
@@ -41,13 +46,15 @@ class MountedDisk:
     def parent_of(self, path: str) -> tuple[int, str]:
         """Return the directory that holds the last part of a path, and that part."""
         head, _, name = path.rpartition("/")
-        parent = self._dirs.get(head)
+        parent = self._cached_dirs.get(head)
         if parent is None:
             parent = self._walk(head)
             if self.disk.nodes[parent].kind is not OpKind.DIR:
                 raise failure(errno.ENOTDIR, path)
-            self._dirs[head] = parent
-        if len(name) > 63 and len(os.fsencode(name)) > _NAME_BYTES_MAX:
+            self._cached_dirs[head] = parent
+
+        # A character has at most four bytes, so a short name need not be encoded.
+        if 4 * len(name) > _NAME_BYTES_MAX and len(os.fsencode(name)) > _NAME_BYTES_MAX:
             raise failure(errno.ENAMETOOLONG, path)
         return parent, name
 
@@ -59,7 +66,7 @@ class MountedDisk:
             return self.disk.nodes[parent] if not name else None
         return self.disk.nodes[inode]
 
-    def _plain(self, path: str) -> str:
+    def _resolve_parent(self, path: str) -> str:
         """Return the path with all symbolic links followed, except in its last part."""
         head, _, name = path.rpartition("/")
         return f"{self.resolve(head or '/').rstrip('/')}/{name}"
@@ -73,7 +80,7 @@ class MountedDisk:
 
     def forget_paths(self) -> None:
         """Clear the cache of paths. Call this when a directory or a symbolic link has moved."""
-        self._dirs = {"": ROOT, "/": ROOT}
+        self._cached_dirs = {"": ROOT, "/": ROOT}
 
     def _walk(self, path: str) -> int:
         """Return the inode at a path, following symbolic links. Raise OSError if there is none."""
@@ -91,33 +98,40 @@ class MountedDisk:
 
     def resolve(self, path: str) -> str:
         """Return the path with all symbolic links followed. Missing parts stay as they are."""
-        if not self._has_links() and "/." not in path and "//" not in path and path[:1] == "/":
+        is_normal = path.startswith("/") and "/." not in path and "//" not in path
+        if not self._has_links() and is_normal:
             return path.rstrip("/") or "/"
-        todo = [part for part in reversed(path.split("/")) if part and part != "."]
-        done: list[str] = []
-        numbers: list[int | None] = [ROOT]
+
+        nodes = self.disk.nodes
+        todo = name_stack(path)
+        resolved: list[str] = []
+        inodes: list[int | None] = [ROOT]  # Each resolved name adds its inode, or None if missing.
         links = 0
         while todo:
-            part = todo.pop()
-            if part == "..":
-                if done:
-                    done.pop()
-                    numbers.pop()
+            name = todo.pop()
+            if name == "..":
+                if resolved:
+                    resolved.pop()
+                    inodes.pop()
                 continue
-            number = numbers[-1]
-            child = None if number is None else self.disk.nodes[number].entries.get(part)
-            node = None if child is None else self.disk.nodes[child]
-            if node is not None and node.kind is OpKind.LINK:
-                links += 1
-                if links > _LINKS_MAX:
-                    raise failure(errno.ELOOP, path)
-                if node.target.startswith("/"):
-                    done, numbers = [], [ROOT]
-                todo += [part for part in reversed(node.target.split("/")) if part not in ("", ".")]
+
+            parent = inodes[-1]
+            child = None if parent is None else nodes[parent].entries.get(name)
+            if child is None or nodes[child].kind is not OpKind.LINK:
+                resolved.append(name)
+                inodes.append(child)
                 continue
-            done.append(part)
-            numbers.append(child)
-        return "/" + "/".join(done)
+
+            # The names in the link's target take the place of the link.
+            links += 1
+            if links > _LINKS_MAX:
+                raise failure(errno.ELOOP, path)
+            target = nodes[child].target
+            if target.startswith("/"):
+                resolved = []
+                inodes = [ROOT]
+            todo += name_stack(target)
+        return "/" + "/".join(resolved)
 
     # --- names ----------------------------------------------------------------------------------
 
@@ -132,13 +146,18 @@ class MountedDisk:
         source = nodes[inode]
         number = nodes[to_parent].entries.get(to_name)
         target = None if number is None else nodes[number]
-        old_prefix, new_prefix = f"{self._plain(old)}/", f"{self._plain(new)}/"
+
+        # Nothing can replace a directory above itself, and no directory can move into itself.
+        old_prefix = f"{self._resolve_parent(old)}/"
+        new_prefix = f"{self._resolve_parent(new)}/"
         if old_prefix.startswith(new_prefix) and source is not target:
             raise failure(errno.ENOTEMPTY, new)
         if source.kind is OpKind.DIR:
             self.forget_paths()
             if new_prefix.startswith(old_prefix) and source is not target:
                 raise failure(errno.EINVAL, old)
+
+        # A file can replace only a file, and a directory only an empty directory.
         if target is not None and target is not source:
             if target.kind is OpKind.DIR and source.kind is not OpKind.DIR:
                 raise failure(errno.EISDIR, new)
@@ -146,9 +165,11 @@ class MountedDisk:
                 raise failure(errno.ENOTDIR, new)
             if target.kind is OpKind.DIR and target.entries:
                 raise failure(errno.ENOTEMPTY, new)
+
         self.disk.rename(parent, name, to_parent, to_name)
 
     def unlink(self, path: str) -> None:
+        """Remove a file or a link, or raise the OSError that unlink(2) would give."""
         parent, name = self.parent_of(path)
         inode = self.disk.nodes[parent].entries.get(name)
         if inode is None:
@@ -156,7 +177,7 @@ class MountedDisk:
         if self.disk.nodes[inode].kind is OpKind.DIR:
             raise failure(errno.EISDIR, path)
         if self.disk.nodes[inode].kind is OpKind.LINK:
-            self.forget_paths()
+            self.forget_paths()  # A cached path may lead through this link.
         self.disk.unlink(parent, name)
 
     def make_dir(self, path: str) -> None:

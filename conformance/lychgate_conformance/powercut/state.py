@@ -6,7 +6,7 @@ mounted as a new simulated disk, or written to a real directory.
 
 `hidden` holds the bytes beyond the end of a file. They are invisible, so they are not part of the
 state's identity. Mounting keeps them, because a later append may expose them if a second crash
-tears it (D29).
+tears it.
 """
 
 from __future__ import annotations
@@ -80,22 +80,27 @@ class CrashState:
                 kind, body = "link", os.fsencode(content.target)
             else:
                 kind, body = "dir", b""
+
+            # The lengths come first, so that no two states give the same stream of bytes.
             name = path.encode("utf-8", "surrogateescape")
             tree.update(f"{kind} {len(name)} {len(body)}\n".encode("ascii"))
             tree.update(name)
             tree.update(body)
-        tree.update(repr(self.groups).encode("ascii"))
+
+        tree.update(repr(self.groups).encode("ascii"))  # These are the hard links.
         return tree.hexdigest()
 
     def mount(self, unit: int = BLOCK_BYTES) -> Recorder:
         """Return a simulated disk that has exactly this crash state, and nothing in its cache."""
         disk = Recorder(unit)
         inodes: dict[str, int] = {"": ROOT}
-        links = self._links()
+        hard_links = self._hard_links()
+
+        # The paths are sorted, so a directory comes before everything in it.
         for path, content in self.by_path().items():
             parent, _, name = path.rpartition("/")
-            if path in links:
-                node = disk.nodes[inodes[links[path]]]
+            if path in hard_links:
+                node = disk.nodes[inodes[hard_links[path]]]
             elif type(content) is bytes:
                 node = disk.new_node(OpKind.FILE, name)
                 disk.fill(node, content, self.hidden.get(path, b""))
@@ -104,7 +109,8 @@ class CrashState:
                 node.target = content.target
             else:
                 node = disk.new_node(OpKind.DIR, name)
-            if path in self.modes and path not in links:
+
+            if path in self.modes and path not in hard_links:
                 disk.set_mode(node.number, self.modes[path])
             disk.place(inodes[parent], name, node)
             inodes[path] = node.number
@@ -116,34 +122,44 @@ class CrashState:
             os.mkdir(directory, 0o700)
         except FileExistsError:
             assert not os.listdir(directory), "only into an empty directory"
-        links = self._links()
+
+        hard_links = self._hard_links()
         for path, content in self.by_path().items():
             target = f"{directory}/{path}"
-            if path in links:
-                os.link(f"{directory}/{links[path]}", target)
+            if path in hard_links:
+                os.link(f"{directory}/{hard_links[path]}", target)
             elif isinstance(content, Symlink):
                 os.symlink(content.target, target)
             elif isinstance(content, Directory):
                 os.mkdir(target, 0o700)
             else:
-                fd = os.open(target, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
-                try:
-                    view = memoryview(content)
-                    while view:
-                        view = view[os.write(fd, view) :]
-                finally:
-                    os.close(fd)
+                _create_file(target, content)
+
             if path in self.modes and not isinstance(content, Symlink):
                 # We must be able to fill a directory and to remove it again. A recorded program
                 # must not be able to make us create a file that runs with our user id.
                 owner_bits = 0o700 if isinstance(content, Directory) else 0
                 os.chmod(target, self.modes[path] & 0o777 | owner_bits)
 
-    def _links(self) -> dict[str, str]:
-        """Map each further name of a file to its first name."""
-        return {
-            self.paths[index]: self.paths[group[0]] for group in self.groups for index in group[1:]
-        }
+    def _hard_links(self) -> dict[str, str]:
+        """Map each further path of a file with several hard links to its first path."""
+        first_paths = {}
+        for first, *others in self.groups:
+            for other in others:
+                first_paths[self.paths[other]] = self.paths[first]
+        return first_paths
+
+
+def _create_file(path: str, content: bytes) -> None:
+    """Write a new file that only its owner can read."""
+    fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+    try:
+        rest = memoryview(content)
+        while rest:
+            written = os.write(fd, rest)
+            rest = rest[written:]
+    finally:
+        os.close(fd)
 
 
 def crash_state_of(
@@ -154,8 +170,10 @@ def crash_state_of(
     for path in files:
         while path := path.rpartition("/")[0]:
             full.setdefault(path, DIRECTORY)
+
     paths = tuple(sorted(full))
-    return CrashState(paths, tuple(full[path] for path in paths), (), dict(hidden or {}))
+    contents = tuple(full[path] for path in paths)
+    return CrashState(paths, contents, hidden=dict(hidden or {}))
 
 
 def inodes_of(disk: Recorder) -> dict[str, int]:
