@@ -20,7 +20,9 @@ def memory_directory(prefix: str) -> Path:
     caller has taken charge of it.
     """
     has_room = os.access(_MEMORY, os.W_OK) and shutil.disk_usage(_MEMORY).free > _MEMORY_BYTES_MIN
-    path = Path(_MEMORY if has_room else tempfile.gettempdir()) / f"{prefix}{secrets.token_hex(8)}"
+    parent = _MEMORY if has_room else tempfile.gettempdir()
+    path = Path(parent, prefix + secrets.token_hex(8))
+
     atexit.register(shutil.rmtree, path, ignore_errors=True)
     path.mkdir(0o700)
     return path.resolve()

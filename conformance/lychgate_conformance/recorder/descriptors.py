@@ -35,6 +35,13 @@ class Opened:
     position: int = 0
 
 
+class TableEntry(NamedTuple):
+    """A descriptor in the table of a process. Duplicates share the open file, but not the flag."""
+
+    opened: Opened
+    close_on_exec: bool
+
+
 @dataclass(slots=True)
 class WorkingDirectory:
     """A working directory and a umask, which threads share together."""
@@ -47,8 +54,8 @@ class WorkingDirectory:
 class Thread:
     """The state that a thread may share with other threads."""
 
-    table: dict[int, tuple[Opened, bool]]
-    """The descriptors of its process, each with its close-on-exec flag."""
+    table: dict[int, TableEntry]
+    """The descriptors of its process, by their numbers."""
     cwd: WorkingDirectory
 
 
@@ -76,8 +83,10 @@ def inherited_by(pid: int) -> Inherited:
             path = os.readlink(f"/proc/{pid}/fd/{number}")
             info = _fields(f"/proc/{pid}/fdinfo/{number}")
             if os.path.isfile(path) or os.path.isdir(path):
-                flags, position = int(info["flags"], 8), int(info["pos"])
+                flags = int(info["flags"], 8)
+                position = int(info["pos"])
                 descriptors.append(OpenDescriptor(int(number), path, flags, position))
+
     threads = tuple(map(int, os.listdir(f"/proc/{pid}/task")))
     cwd = WorkingDirectory(os.readlink(f"/proc/{pid}/cwd"), _umask(pid))
     return Inherited(threads, cwd, tuple(descriptors))
@@ -100,21 +109,23 @@ class Processes:
         self._cwd = WorkingDirectory(directory, _umask(os.getpid()))
         self._threads: dict[int, Thread] = {}
         self._forks: dict[int, Syscall] = {}
+        """The call that has created each thread. Its result is the id of the thread."""
         for event in events:
-            if isinstance(event, Syscall) and event.name in FORKS and event.worked:
-                if event.result:
-                    self._forks[event.result] = event
+            if isinstance(event, Syscall) and event.name in FORKS and event.worked and event.result:
+                self._forks[event.result] = event
 
     def thread(self, pid: int) -> Thread:
         """Return the thread with this id. Create it when it is first asked for."""
-        thread = self._threads.get(pid)
-        if thread is None:
-            fork = self._forks.get(pid)
-            if fork is None or fork.pid == pid:
-                thread = Thread({}, replace(self._cwd))
-            else:
-                thread = _child(self.thread(fork.pid), " ".join(fork.args))
-            self._threads[pid] = thread
+        if pid in self._threads:
+            return self._threads[pid]
+
+        fork = self._forks.get(pid)
+        if fork is None or fork.pid == pid:  # The trace shows no parent to inherit from.
+            thread = Thread(table={}, cwd=replace(self._cwd))
+        else:
+            parent = self.thread(fork.pid)
+            thread = _child(parent, flags=" ".join(fork.args))
+        self._threads[pid] = thread
         return thread
 
     def began_with(self, process: Inherited) -> Thread:
@@ -131,9 +142,7 @@ class Processes:
     def executed(self, pid: int) -> None:
         """Apply an exec, which closes the descriptors that are close-on-exec."""
         thread = self.thread(pid)
-        kept: dict[int, tuple[Opened, bool]] = {
-            fd: (opened, cloexec) for fd, (opened, cloexec) in thread.table.items() if not cloexec
-        }
+        kept = {fd: entry for fd, entry in thread.table.items() if not entry.close_on_exec}
         self._threads[pid] = Thread(kept, replace(thread.cwd))
 
     def gone(self, pid: int) -> None:
@@ -142,8 +151,6 @@ class Processes:
 
 def _child(parent: Thread, flags: str) -> Thread:
     """Return the state of a new thread, which the clone flags share with its parent or copy."""
-    shares_files, shares_cwd = "CLONE_FILES" in flags, "CLONE_FS" in flags
-    return Thread(
-        parent.table if shares_files else dict(parent.table),
-        parent.cwd if shares_cwd else replace(parent.cwd),
-    )
+    table = parent.table if "CLONE_FILES" in flags else dict(parent.table)
+    cwd = parent.cwd if "CLONE_FS" in flags else replace(parent.cwd)
+    return Thread(table, cwd)

@@ -42,26 +42,31 @@ class KnownFile:
     mode: int = 0o600
     is_changed: bool = False
     is_dirty: bool = False
+    """Whether it has changed since its last sync."""
 
     def write(self, offset: int, data: bytes) -> None:
         """Note an unsynced write. Keep its bytes only if the whole content is known and small."""
         if offset + len(data) > _BYTES_MAX:
             self.data = None
         if self.data is not None:
-            self.data.extend(bytes(max(0, offset - len(self.data))))
+            hole = max(0, offset - len(self.data))
+            self.data.extend(bytes(hole))
             self.data[offset : offset + len(data)] = data
-        self.durable = min(self.durable, offset)
+
+        self.durable = min(self.durable, offset)  # Only the bytes before this write stay synced.
         self.is_changed = self.is_dirty = True
 
     def truncate(self, size: int) -> None:
-        if size == 0:
+        """Note an unsynced change of the file's size."""
+        if size == 0:  # From now on we know the whole content, whatever the file held before.
             self.data = bytearray()
-        self.write(size, b"")
+        self.write(size, b"")  # This pads a shorter file, and marks the file as changed.
         if self.data is not None:
             del self.data[size:]
 
     def sync(self) -> None:
-        self.durable, self.is_dirty = len(self.data or b""), False
+        self.durable = len(self.data or b"")
+        self.is_dirty = False
 
 
 class OutsideFiles:
@@ -70,6 +75,7 @@ class OutsideFiles:
     def __init__(self, disk: Recorder) -> None:
         self._disk = disk
         self.files: dict[str, KnownFile] = {}
+        # These map the inodes whose content only the real disk knows to the paths they came from.
         self._read_later: dict[int, str] = {}
         self._read_already: dict[int, str] = {}
 
@@ -91,6 +97,7 @@ class OutsideFiles:
             del self.files[tracked]
 
     def _at_or_below(self, path: str) -> list[str]:
+        """Return the tracked paths that are this path, or lie below it."""
         known = self.files.get(path)
         if known is not None and known.kind is not OpKind.DIR:
             return [path]
@@ -100,18 +107,24 @@ class OutsideFiles:
 
     def changed(self) -> list[str]:
         """Return the files that the program has changed and left behind on a real disk."""
-        return [
-            path
-            for path, file in self.files.items()
-            if file.is_changed and file.kind is OpKind.FILE and file.inode is None
-            if not path.startswith(("/dev/", "/proc/", "/sys/")) and os.path.isfile(path)
-        ]
+        paths = []
+        for path, file in self.files.items():
+            is_recorded = file.inode is not None
+            if not file.is_changed or is_recorded or file.kind is not OpKind.FILE:
+                continue
+            is_virtual = path.startswith(("/dev/", "/proc/", "/sys/"))
+            if not is_virtual and os.path.isfile(path):
+                paths.append(path)
+        return paths
 
     def read(self, file: KnownFile, path: str, start: int, count: int | None) -> bytes:
         """Return bytes that the kernel has copied from a file. Raise OSError if they are gone."""
         known = file.data if file.inode is None else self._disk.nodes[file.inode].data
         if known is not None:
-            return bytes(known[start : None if count is None else start + count])
+            end = None if count is None else start + count
+            return bytes(known[start:end])
+
+        # The recorded calls do not tell us the content, so we read the real file.
         if not os.path.isfile(path):
             raise FileNotFoundError(path)
         with open(path, "rb") as real:
@@ -125,31 +138,39 @@ class OutsideFiles:
 
         It comes from `path` and goes to `target`. What was not synced outside is pending inside.
         """
-        if file is not None and file.inode is not None:
+        if file is not None and file.inode is not None:  # It is on the recorded disk already.
             return file.inode
-        if file is None or file.data is None:
+
+        if file is not None and file.data is not None:  # We have seen the program make all of it.
+            inode = self._from_calls(file, path)
+        else:
             if any(self.files[tracked].is_dirty for tracked in self._at_or_below(path)):
                 raise RecordingError(
                     f"{path} was changed and then moved in, so its earlier content is unknown"
                 )
-            inode = self._from_real_disk(path if os.path.lexists(path) else target, path)
-        else:
-            inode = self._from_calls(file, path)
+            # The run is over, so a linked file is still at `path`, and a moved one at `target`.
+            real = path if os.path.lexists(path) else target
+            inode = self._from_real_disk(real, path)
+
         if file is not None:
             file.inode = inode
         return inode
 
     def _from_calls(self, file: KnownFile, path: str) -> int:
         """Copy a file or a tree that the program has made to the disk, and return its inode."""
-        disk, data = self._disk, bytes(file.data or b"")
+        disk = self._disk
+        data = bytes(file.data or b"")
         node = self._new_node(file.kind, path, file.mode)
+
         if file.kind is OpKind.LINK:
             node.target = os.fsdecode(data)
         elif file.kind is OpKind.FILE:
+            # The synced bytes are there from the start. The rest is a write that a crash can lose.
             _fill(node, data[: file.durable])
             disk.write(node.number, file.durable, data[file.durable :])
         else:
-            for child in [tracked for tracked in self.files if os.path.dirname(tracked) == path]:
+            children = [tracked for tracked in self.files if os.path.dirname(tracked) == path]
+            for child in children:
                 inode = self.bring_in(self.files[child], child, child)
                 disk.link(node.number, os.path.basename(child), inode)
             if not file.is_dirty:
@@ -165,12 +186,14 @@ class OutsideFiles:
             node = self._new_node(OpKind.FILE, path, 0o600)
             self._read_later[node.number] = path
             return node.number
+
         mode = os.lstat(real).st_mode
         kinds = {stat.S_IFDIR: OpKind.DIR, stat.S_IFLNK: OpKind.LINK, stat.S_IFREG: OpKind.FILE}
         if stat.S_IFMT(mode) not in kinds:
             raise RecordingError(f"{path} was moved in, and is not a regular file")
         node = self._new_node(kinds[stat.S_IFMT(mode)], path, stat.S_IMODE(mode))
-        self._read_already[node.number] = path
+        self._read_already[node.number] = path  # `finish` checks that it has not changed since.
+
         if node.kind is OpKind.LINK:
             node.target = os.readlink(real)
         elif node.kind is OpKind.FILE:
@@ -193,19 +216,27 @@ class OutsideFiles:
         Raise RecordingError if the program has changed or removed a file whose content we could
         only have learnt from the real disk.
         """
-        unknown = self._read_later | self._read_already
-        if not unknown:
+        sources = self._read_later | self._read_already
+        if not sources:
             return
-        changed = {op.inode for op in self._disk.log if isinstance(op, DataOp)}
-        changed |= {entry_of(op)[0] for op in self._disk.log if isinstance(op, EntryOp)}
-        paths = {inode: path for path, inode in inodes_of(self._disk).items()}
-        for inode, source in unknown.items():
-            real = f"{root}/{paths.get(inode, '')}"
-            if inode in changed or (inode in self._read_later and not os.path.isfile(real)):
+
+        changed = set()
+        for op in self._disk.log:
+            if isinstance(op, DataOp):
+                changed.add(op.inode)
+            elif isinstance(op, EntryOp):
+                directory, _ = entry_of(op)
+                changed.add(directory)
+
+        final_paths = {inode: path for path, inode in inodes_of(self._disk).items()}
+        for inode, source in sources.items():
+            real = f"{root}/{final_paths.get(inode, '')}"
+            is_unread = inode in self._read_later
+            if inode in changed or (is_unread and not os.path.isfile(real)):
                 raise RecordingError(
                     f"{source} was moved in and then changed, so its earlier content is unknown"
                 )
-            if inode in self._read_later:
+            if is_unread:
                 with open(real, "rb") as file:
                     _fill(self._disk.nodes[inode], read_whole(file, real))
 
