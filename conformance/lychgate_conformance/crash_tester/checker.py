@@ -67,10 +67,15 @@ class CommandChecker:
             *(_absolute_if_outside(argument, self._real) for argument in command[1:]),
         ]
         self._stays = stays
+        """Whether one checker process serves many states, instead of starting for each."""
+
+        # Each crash state gets a numbered directory, and two threads run the checker on them.
         self._base = memory_directory("lychgate-states-")
         self._numbers = itertools.count()
         self._pool = ThreadPoolExecutor(max_workers=2)
         self._thread_local = threading.local()
+
+        # `__exit__` needs these to leave no process behind.
         self._long_lived: list[_LongLived] = []
         self._running: set[subprocess.Popen[bytes]] = set()
         self._is_ending = False
@@ -79,11 +84,14 @@ class CommandChecker:
         return self
 
     def __exit__(self, *_: object) -> None:
+        """Kill the checkers that still run, and remove the crash states."""
+        # The threads wait for their checkers, so we can join them only after the kills.
         self._is_ending = True
         self._pool.shutdown(wait=False, cancel_futures=True)
         for process in list(self._running):
             _kill(process)
         self._pool.shutdown()
+
         for checker in self._long_lived:
             checker.process.communicate()
             checker.errors.close()
@@ -104,13 +112,15 @@ class CommandChecker:
 
     def problem(self, question: Question) -> str:
         """Return what the checker finds wrong with one crash state, or "" if it is good."""
-        return next(self.answers([(None, question)]))[1]
+        _, problem = next(self.answers([(None, question)]))
+        return problem
 
     def _oldest_result(self, in_flight: deque[tuple[_T, Future[str]]]) -> tuple[_T, str]:
         """Wait for the oldest check, and return its key and its result."""
         key, future = in_flight.popleft()
+        timeout_s = LIMIT_S if self._stays else None  # A checker for one state has its own timer.
         try:
-            return key, future.result(LIMIT_S if self._stays else None)
+            return key, future.result(timeout_s)
         except TimeoutError as error:
             raise NotTested(
                 f"the checker did not reply within {LIMIT_S:g} s. With --stays it must write one "
@@ -130,13 +140,19 @@ class CommandChecker:
     def _check(self, question: Question) -> str:
         """Write a crash state out and check it. Return the problem with relative paths, or ""."""
         with self._written(question.files) as state_dir:
-            problem = (self._ask if self._stays else self._run)(question, state_dir)
+            if self._stays:
+                problem = self._ask(question, state_dir)
+            else:
+                problem = self._run(question, state_dir)
             return problem.replace(f"{state_dir}/", "")
 
     def _start(
         self, state_dir: Path | None, env: dict[str, str], errors: IO[bytes]
     ) -> subprocess.Popen[bytes]:
-        """Start the checker in a process group of its own. Raise NotTested if that fails."""
+        """Start the checker in a process group of its own. Raise NotTested if that fails.
+
+        A checker that stays talks to us through pipes. Any other writes all its output to `errors`.
+        """
         try:
             process = subprocess.Popen(
                 self._command,
@@ -154,8 +170,9 @@ class CommandChecker:
                 "the program has printed more than LYCHGATE_REPORTED can hold. Choose fewer lines "
                 "with --success, or keep the checker running with --stays"
             ) from error
+
         self._running.add(process)
-        if self._is_ending:
+        if self._is_ending:  # `__exit__` may have killed the others just before we added this one.
             _kill(process)
         return process
 
@@ -167,6 +184,7 @@ class CommandChecker:
             timer.start()
             process.wait()
             timer.cancel()
+
             _kill(process)  # Its children must not outlive the crash state.
             self._running.discard(process)
             return _failure_message(process, output) if process.returncode else ""
@@ -176,20 +194,21 @@ class CommandChecker:
 
         The checker is started if necessary. If it dies, its last error message is the problem.
         """
-        checker: _LongLived | None = getattr(self._thread_local, "checker", None)
-        if checker is None or checker.process.poll() is not None:
-            errors = tempfile.TemporaryFile()
-            checker = self._thread_local.checker = _LongLived(
-                self._start(None, dict(os.environ), errors), errors
-            )
-            self._long_lived.append(checker)
+        checker = self._checker_of_thread()
         process = checker.process
-        assert process.stdin is not None and process.stdout is not None
-        with suppress(BrokenPipeError):
+        assert process.stdin is not None
+        assert process.stdout is not None
+        with suppress(BrokenPipeError):  # If it has died, the read will tell us.
             os.write(process.stdin.fileno(), _request(question, state_dir).encode())
-        if line := process.stdout.readline():
+
+        line = process.stdout.readline()
+        if line:
             reply = line.decode("utf-8", "replace").strip()
-            return "" if reply == "ok" else reply or "the checker replied with an empty line"
+            if reply == "ok":
+                return ""
+            return reply or "the checker replied with an empty line"
+
+        # The checker has ended without a reply. Its children must not outlive it.
         process.communicate()
         _kill(process)
         self._running.discard(process)
@@ -197,32 +216,47 @@ class CommandChecker:
         with checker.errors:
             return _failure_message(process, checker.errors)
 
+    def _checker_of_thread(self) -> _LongLived:
+        """Return this thread's long-lived checker. Start one if there is none, or it has ended."""
+        checker: _LongLived | None = getattr(self._thread_local, "checker", None)
+        if checker is None or checker.process.poll() is not None:
+            errors = tempfile.TemporaryFile()
+            process = self._start(state_dir=None, env=dict(os.environ), errors=errors)
+            checker = _LongLived(process, errors)
+            self._thread_local.checker = checker
+            self._long_lived.append(checker)
+        return checker
+
     def real_files_opened(self, question: Question) -> set[str]:
-        """Return the paths that the checker opens in the program's own directory."""
+        """Run the checker under strace, and return what it opens in the program's own directory."""
         with self._written(question.files) as state_dir:
-            directory = Path.cwd() if self._stays else state_dir
-            env, request = _environment(question, state_dir), _request(question, state_dir)
-            events = trace_checker(
-                self._command, directory, env, request if self._stays else "", LIMIT_S
-            )
-        calls = (event for event in events if isinstance(event, Syscall) and event.worked)
-        paths = (
-            Path(descriptor_of(call.answer).path) for call in calls if call.name.startswith("open")
-        )
-        return {
-            str(path.relative_to(self._real)) for path in paths if path.is_relative_to(self._real)
-        }
+            if self._stays:  # A long-lived checker reads the path of the state from its input.
+                directory = Path.cwd()
+                request = _request(question, state_dir)
+            else:
+                directory = state_dir
+                request = ""
+            env = _environment(question, state_dir)
+            events = trace_checker(self._command, directory, env, request, LIMIT_S)
+
+        opened = set()
+        for event in events:
+            if isinstance(event, Syscall) and event.worked and event.name.startswith("open"):
+                path = Path(descriptor_of(event.answer).path)
+                if path.is_relative_to(self._real):
+                    opened.add(str(path.relative_to(self._real)))
+        return opened
 
 
 def moved(files: CrashState, old: Path, new: Path) -> CrashState:
-    """Return a crash state whose absolute links lead into itself, and not to the real files."""
-    contents = tuple(
-        Symlink(str(new / Path(content.target).relative_to(old)))
-        if isinstance(content, Symlink) and Path(content.target).is_relative_to(old)
-        else content
-        for content in files.contents
-    )
-    return replace(files, contents=contents)
+    """Redirect the symbolic links of a crash state from the real directory `old` to `new`."""
+    contents = []
+    for content in files.contents:
+        if isinstance(content, Symlink) and Path(content.target).is_relative_to(old):
+            below = Path(content.target).relative_to(old)
+            content = Symlink(str(new / below))
+        contents.append(content)
+    return replace(files, contents=tuple(contents))
 
 
 def _kill(process: subprocess.Popen[bytes]) -> None:
@@ -246,9 +280,12 @@ def _failure_message(process: subprocess.Popen[bytes], output: IO[bytes]) -> str
 
 def _absolute_if_outside(argument: str, files: Path) -> str:
     """Make an argument absolute if it names a file outside the recorded directory `files`."""
-    is_elsewhere = os.path.isfile(argument) and not Path(argument).resolve().is_relative_to(files)
-    is_elsewhere &= argument.startswith("..") or not os.path.lexists(files / argument)
-    return str(Path(argument).absolute()) if is_elsewhere else argument
+    is_outside = os.path.isfile(argument) and not Path(argument).resolve().is_relative_to(files)
+    # If the recorded directory has a file of this name too, the user means that of the crash state.
+    is_also_inside = not argument.startswith("..") and os.path.lexists(files / argument)
+    if is_outside and not is_also_inside:
+        return str(Path(argument).absolute())
+    return argument
 
 
 def _environment(question: Question, state_dir: Path) -> dict[str, str]:

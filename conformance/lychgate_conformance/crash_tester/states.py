@@ -38,13 +38,17 @@ class StateDirectories:
     """An iterator over the crash states of one run, which can explain the current one."""
 
     def __init__(self, run: ProgramRun, model: str, after_return: bool, limit: int | None) -> None:
-        self._run, self._after_return = run, after_return
+        self._run = run
+        self._after_return = after_return
         self._timeline = Timeline(run.replay, VERDICT_MODELS[model]).only(changes_that_matter(run))
+
+        # The function's return is the last moment of its run.
         moments = run.replay.moments[-1:] if after_return else moments_of(self._timeline)
-        self._listing = Listing(
-            self._timeline, limit or STATES, moments, every_moment=limit is None
-        )
+        every_moment = limit is None  # Only the user's own limit may leave a moment out.
+        self._listing = Listing(self._timeline, limit or STATES, moments, every_moment=every_moment)
+
         self._current: Cut | None = None
+        """The power cut whose files the test is looking at."""
         self._directories = self._write_each()
 
     def __iter__(self) -> Iterator[Path]:
@@ -63,16 +67,20 @@ class StateDirectories:
         seen: set[bytes] = set()
         try:
             for cut, (_, digest), tree in self._listing.trees():
-                if digest not in seen:
-                    seen.add(digest)
-                    self._current, state_dir = cut, base / str(len(seen))
-                    files = without_rebuilt(self._run.replay.files_of(tree))
-                    moved(files, self._run.files, state_dir).write_to(state_dir)
-                    yield state_dir
-                    shutil.rmtree(state_dir, ignore_errors=True)
+                if digest in seen:  # The listing may give equal files before and after the return.
+                    continue
+                seen.add(digest)
+
+                self._current = cut  # `explain` describes this cut if the test fails.
+                state_dir = base / str(len(seen))
+                files = without_rebuilt(self._run.replay.files_of(tree))
+                moved(files, self._run.files, state_dir).write_to(state_dir)
+                yield state_dir
+                shutil.rmtree(state_dir, ignore_errors=True)
             self._current = None
         finally:
             shutil.rmtree(base, ignore_errors=True)
+
         coverage = self._listing.coverage
         if not coverage.every_moment:
             text = "crash_states has not shown every moment of the run: raise `limit`, or omit it"
@@ -84,12 +92,17 @@ class StateDirectories:
         """Say which calls lead to the current state, where it can happen, and what prevents it."""
         if self._current is None:
             return ""
-        replay, identities = self._run.replay, Identities(self._run.replay)
+
+        # We cannot ask the test about other states, so a cut is bad if it leaves these very files.
+        replay = self._run.replay
+        identities = Identities(replay)
         shown = identities.of(replay.tree(self._current))
 
         def is_shown(cut: Cut) -> bool:
-            is_late = not self._after_return or replay.reported(cut.at) > 0
-            return is_late and identities.of(replay.tree(cut)) == shown
+            has_returned = replay.reported(cut.at) > 0
+            if self._after_return and not has_returned:
+                return False
+            return identities.of(replay.tree(cut)) == shown
 
         cause = blame(self._timeline, self._current, is_shown)
         affected = file_systems(replay, sorted({cause.cut.at, self._current.at}), is_shown)
@@ -137,10 +150,12 @@ def crash_states(
         raise ValueError(
             f"the file-system model must be one of {', '.join(VERDICT_MODELS)}, not {model!r}"
         )
+
     run = run_function(action, Path(files), ignore)
     if not run.replay.changes:
         raise NotTested(f"the function changed no file in {run.files}")
-    if elsewhere := [path for path in run.recording.elsewhere if not run.is_ignored(path)]:
+
+    if elsewhere := run.changed_elsewhere():
         _log.warning("the crash states leave out %s, outside %s", some(elsewhere), run.files)
     if ignored := ignored_changes(run):
         _log.warning("the crash states ignore the changes to %s", some(ignored))

@@ -19,6 +19,7 @@ from lychgate_conformance.crash_tester.rule import changed_files
 from lychgate_conformance.errors import NotTested
 from lychgate_conformance.powercut.fix import Blame, Fix, blame, can_happen, prove, suggest
 from lychgate_conformance.powercut.listing import Coverage, Identities, Listing, moments_of
+from lychgate_conformance.powercut.micro_ops import Scope
 from lychgate_conformance.powercut.models import FILE_SYSTEMS, PORTABLE, Model
 from lychgate_conformance.powercut.replay import Cut
 from lychgate_conformance.powercut.state import crash_state_of
@@ -32,6 +33,12 @@ _BAD_MAX = 300
 _KINDS_MAX = 12
 _OUTCOMES_SHOWN = 3
 _SYNCS_MAX = 20
+# Every state costs a run of the checker, so the search on each real file system is small.
+_MOMENTS_PER_FILE_SYSTEM = 12
+_CUTS_PER_FILE_SYSTEM = 150
+
+_Identity = tuple[int, bytes]
+"""The number of reports before a crash, and the digest of the files that it leaves."""
 
 
 def judge_by(
@@ -39,7 +46,7 @@ def judge_by(
     run: ProgramRun,
     model: Model = PORTABLE,
     limit: int | None = None,
-    progress: Callable[[int], object] = int,
+    progress: Callable[[int], object] = lambda _states: None,
 ) -> CrashVerdict:
     """Show the crash states of a run to a checker: at most `limit` of them, if that is given.
 
@@ -55,6 +62,8 @@ def judge_by(
     if not search.paths:
         verdict.not_judged.append(f"The program changed no file in {run.files}.")
         return verdict.complete(run)
+
+    # The checker must accept the files as the program left them, and must read only our copy.
     last = search.question(Cut(len(run.replay.disk.log)))
     if problem := checker.problem(last):
         raise NotTested(f"the checker rejects the files even without a power cut: {problem}")
@@ -63,8 +72,12 @@ def judge_by(
             f"the checker opens the real {some(real)} in {run.files}, and not the crash state. "
             "Make it use relative paths or, with --stays, the `path` of each request"
         )
-    verdict.files, verdict.coverage = len(search.paths), search.search()
+
+    verdict.files = len(search.paths)
+    verdict.coverage = search.search()
     verdict.findings = search.findings()
+
+    # A pass means nothing if the checker cannot fail.
     if not verdict.findings and not any(map(checker.problem, _ruined(last, search.paths))):
         verdict.not_judged.append(
             "The checker accepts even an empty directory, and files that are empty or full of "
@@ -74,18 +87,20 @@ def judge_by(
 
 
 def _ruined(last: Question, changed: list[str]) -> Iterator[Question]:
-    """Yield states that no checker should accept."""
+    """Yield states that no checker should accept: no files, empty files, and files of garbage."""
     yield last._replace(files=crash_state_of({}))
+
     for garbage in (b"", b"\xa5\xff garbage\n" * 50):
-        contents = tuple(
-            garbage if isinstance(content, bytes) and path in changed else content
-            for path, content in last.files.by_path().items()
-        )
-        yield last._replace(files=replace(last.files, contents=contents))
+        contents = last.files.by_path()
+        for path in changed:
+            if isinstance(contents.get(path), bytes):
+                contents[path] = garbage
+        ruined = replace(last.files, contents=tuple(contents.values()))
+        yield last._replace(files=ruined)
 
 
 def _kind(problem: str) -> str:
-    """Return a checker's message without what differs from state to state."""
+    """Return a checker's message without its numbers, quotations and lists, which may vary."""
     return re.sub(r"\d+|'[^']*'|\"[^\"]*\"|\[.*\]", "", problem)
 
 
@@ -100,22 +115,28 @@ class _CheckerSearch:
         limit: int | None,
         count: Callable[[], None],
     ) -> None:
-        self.checker, self.run, self.count = checker, run, count
+        """Prepare a search of at most `limit` states, which calls `count` after each of them."""
+        self.checker = checker
+        self.run = run
+        self.count = count
         self._limit = limit
-        self.paths = [
-            file.path for file in changed_files(run.replay) if not run.is_ignored(file.path)
-        ]
+
+        # No crash state loses a change that concerns only ignored files.
+        changed = changed_files(run.replay)
+        self.paths = [file.path for file in changed if not run.is_ignored(file.path)]
         self._changes = changes_that_matter(run)
         self._timeline = Timeline(run.replay, model).only(self._changes)
+
         self._identities = Identities(run.replay)
-        self._problems: dict[tuple[int, bytes], str] = {}
+        self._problems: dict[_Identity, str] = {}
+        """What the checker has said about each state that it has seen: "" if it is good."""
         self._bad: list[Cut] = []
 
     def question(self, cut: Cut) -> Question:
         """Return the checker's input for a power cut: the files, and the reports before it."""
         return Question(without_rebuilt(self.run.replay.files(cut)), self.run.reports(cut.at))
 
-    def _identity(self, cut: Cut) -> tuple[int, bytes]:
+    def _identity(self, cut: Cut) -> _Identity:
         """Return the cache key of a crash state: its number of reports and its digest."""
         replay = self.run.replay
         return replay.reported(cut.at), self._identities.of(replay.tree(cut))
@@ -130,17 +151,19 @@ class _CheckerSearch:
     def _listing(self, timeline: Timeline) -> Listing:
         """List the crash states to check, at each report and wherever the states change."""
         moments = sorted({*moments_of(timeline), *self.run.replay.reports})
-        listing = Listing(
-            timeline, self._limit or STATES, moments, every_moment=self._limit is None
-        )
-        listing.identities = self._identities
+        every_moment = self._limit is None  # Only the user's own limit may leave a moment out.
+        listing = Listing(timeline, self._limit or STATES, moments, every_moment=every_moment)
+        listing.identities = self._identities  # All listings share one cache of digests.
         return listing
 
     def _judged(self, listing: Listing) -> Iterator[tuple[Cut, str]]:
-        """Yield each state of a listing with its problem, while the checker works on the next."""
+        """Yield each state of a listing with its problem, while the checker works on the next.
+
+        The checker does not see a state twice. The states that it has judged before come last.
+        """
         known: list[tuple[Cut, str]] = []
 
-        def new_questions() -> Iterator[tuple[tuple[Cut, tuple[int, bytes]], Question]]:
+        def new_questions() -> Iterator[tuple[tuple[Cut, _Identity], Question]]:
             for cut, identity, tree in listing.trees():
                 if identity in self._problems:
                     known.append((cut, self._problems[identity]))
@@ -172,54 +195,79 @@ class _CheckerSearch:
 
         The findings that can happen on real file systems come first.
         """
-        kinds: defaultdict[str, list[Cut]] = defaultdict(list)
+        cuts_by_kind: defaultdict[str, list[Cut]] = defaultdict(list)
         for cut in self._bad:
-            kinds[_kind(self.problem_of(cut))].append(cut)
-        causes: dict[tuple[object, ...], tuple[Blame, dict[str, list[Cut]]]] = {}
-        for kind, cuts in islice(kinds.items(), _KINDS_MAX):
-            simplest = min(cuts, key=lambda cut: (cut.tear is not None, cut.at, len(cut.lost)))
-            if not self.checker.problem(self.question(simplest)):
-                raise NotTested(
-                    f"the checker said {self.problem_of(simplest)!r} about a crash state, and then "
-                    "accepted it. Two copies of the checker run at a time, so make sure that "
-                    "they share no files and no ports"
-                )
-            blamed = blame(self._timeline, simplest, self._has_one_of({kind}))
-            causes.setdefault(self._cause(blamed), (blamed, {}))[1][kind] = cuts
-        findings = [self._finding(blamed, cuts_by_kind) for blamed, cuts_by_kind in causes.values()]
+            cuts_by_kind[_kind(self.problem_of(cut))].append(cut)
+
+        examples: dict[object, Blame] = {}
+        kinds_by_cause: defaultdict[object, dict[str, list[Cut]]] = defaultdict(dict)
+        for kind, cuts in islice(cuts_by_kind.items(), _KINDS_MAX):
+            blamed = self._shrunk_example(kind, cuts)
+            cause = self._cause(blamed)
+            examples.setdefault(cause, blamed)
+            kinds_by_cause[cause][kind] = cuts
+
+        findings = [self._finding(examples[cause], kinds_by_cause[cause]) for cause in examples]
         return sorted(findings, key=lambda finding: -len(finding.outcomes[0].file_systems))
+
+    def _shrunk_example(self, kind: str, cuts: list[Cut]) -> Blame:
+        """Shrink the simplest of the states that the checker rejects with one kind of message."""
+        # A simple state has no torn write, comes early, and loses little.
+        simplest = min(cuts, key=lambda cut: (cut.tear is not None, cut.at, len(cut.lost)))
+
+        # We ask once more, without the cache, so that a flaky checker does not cause a finding.
+        if not self.checker.problem(self.question(simplest)):
+            raise NotTested(
+                f"the checker said {self.problem_of(simplest)!r} about a crash state, and then "
+                "accepted it. Two copies of the checker run at a time, so make sure that "
+                "they share no files and no ports"
+            )
+        return blame(self._timeline, simplest, self._has_one_of({kind}))
+
+    def _is_rejected(self, cut: Cut) -> bool:
+        return bool(self.problem_of(cut))
 
     def _has_one_of(self, kinds: set[str]) -> Callable[[Cut], bool]:
         """Return a predicate for the states that the checker rejects with one of these messages."""
-        return lambda cut: bool(problem := self.problem_of(cut)) and _kind(problem) in kinds
 
-    def _cause(self, blamed: Blame) -> tuple[object, ...]:
+        def is_bad(cut: Cut) -> bool:
+            problem = self.problem_of(cut)
+            return bool(problem) and _kind(problem) in kinds
+
+        return is_bad
+
+    def _cause(self, blamed: Blame) -> tuple[Scope, str] | None:
         """Return the kind of sync that is missing, and the kind of call that it must precede.
 
-        All states that no sync can prevent share one cause, which is the order of the changes.
+        Return None if no sync can prevent the state. The cause is then the order of the changes.
         """
-        fix = suggest(
-            self._timeline, [blamed.cut], lambda cut: bool(self.problem_of(cut)), _SYNCS_MAX
-        )
+        fix = suggest(self._timeline, [blamed.cut], self._is_rejected, _SYNCS_MAX)
         if blamed.sync is None or not fix.helps:
-            return (None,)
-        # This is the system call of the last micro-op before the crash.
-        step = self.run.recording.step_of(blamed.cut.at - 1)
-        return blamed.sync.scope, "" if step is None else short(step).partition(" ")[0]
+            return None
+
+        last_call = self.run.recording.step_of(blamed.cut.at - 1)
+        if last_call is None:  # The power cut follows a report, and not a call.
+            return blamed.sync.scope, ""
+        verb, _, _ = short(last_call).partition(" ")
+        return blamed.sync.scope, verb
 
     def _finding(self, blamed: Blame, kinds: dict[str, list[Cut]]) -> Finding:
         """Build the finding for one cause, from its shrunk example and its states by message."""
-        bad = list(chain.from_iterable(kinds.values()))
-        is_bad = self._has_one_of(set(kinds))
-        fix, proof = (None, 0) if blamed.sync is None else self._proven(bad, is_bad)
+        fix = None
+        states_checked = 0
+        if blamed.sync is not None:
+            bad = list(chain.from_iterable(kinds.values()))
+            fix, states_checked = self._proven(bad, self._has_one_of(set(kinds)))
+
         # The example shows the first kind, because `findings` has shrunk a state of that kind.
         outcomes: list[Outcome] = []
         for kind, cuts in islice(kinds.items(), _OUTCOMES_SHOWN):
             shown = cuts[0] if outcomes else blamed.cut
             affected = self._file_systems([shown, *cuts], self._has_one_of({kind}))
             outcomes.append(Outcome(f"The checker says: {self.problem_of(shown)}", affected))
+
         problem = "A power cut may leave files that the checker rejects:"
-        return Finding(problem, outcomes, self.run, blamed.cut, fix, proof)
+        return Finding(problem, outcomes, self.run, blamed.cut, fix, proof=states_checked)
 
     def _proven(self, bad: list[Cut], is_bad: Callable[[Cut], bool]) -> tuple[Fix, int]:
         """Return syncs that prevent these states, and the number of states checked with them."""
@@ -232,15 +280,18 @@ class _CheckerSearch:
 
     def _file_systems(self, bad: list[Cut], is_bad: Callable[[Cut], bool]) -> list[str]:
         """Return the file systems that can leave a bad state at the moments of these states."""
+        # We try only some evenly spread moments, to limit the calls of the checker.
         bad_moments = sorted({cut.at for cut in bad})
-        # We try only about a dozen evenly spread moments, to limit the calls of the checker.
-        moments = sorted({bad[0].at, *bad_moments[:: len(bad_moments) // 12 + 1], bad_moments[-1]})
-        timelines = {name: Timeline(self.run.replay, model) for name, model in FILE_SYSTEMS.items()}
-        return [
-            name
-            for name, timeline in timelines.items()
-            if can_happen(timeline.only(self._changes), moments, is_bad, 150)
-        ]
+        stride = len(bad_moments) // _MOMENTS_PER_FILE_SYSTEM + 1
+        example = bad[0]
+        moments = sorted({example.at, *bad_moments[::stride], bad_moments[-1]})
+
+        affected = []
+        for name, model in FILE_SYSTEMS.items():
+            timeline = Timeline(self.run.replay, model).only(self._changes)
+            if can_happen(timeline, moments, is_bad, _CUTS_PER_FILE_SYSTEM):
+                affected.append(name)
+        return affected
 
 
 def changes_that_matter(run: ProgramRun) -> set[int]:
@@ -248,5 +299,10 @@ def changes_that_matter(run: ProgramRun) -> set[int]:
     ignored: set[int] = set()
     needed: set[int] = set()
     for file in changed_files(run.replay):
-        (ignored if run.is_ignored(file.path) else needed).update(file.changes)
-    return set(range(len(run.replay.changes))) - (ignored - needed)
+        if run.is_ignored(file.path):
+            ignored.update(file.changes)
+        else:
+            needed.update(file.changes)
+
+    every_change = set(range(len(run.replay.changes)))
+    return every_change - (ignored - needed)
