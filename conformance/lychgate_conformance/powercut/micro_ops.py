@@ -248,7 +248,8 @@ class Recorder:
     """The volatile state of one disk, and the log of all changes since it was mounted."""
 
     def __init__(self, unit: int = BLOCK_BYTES) -> None:
-        assert unit > 0 and BLOCK_BYTES % unit == 0, "a torn unit divides a block"
+        assert unit > 0
+        assert BLOCK_BYTES % unit == 0, "a torn unit divides a block"
         self.unit = unit
         self.nodes: dict[int, Node] = {}
         self.log: list[MicroOp] = []
