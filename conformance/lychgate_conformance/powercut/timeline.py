@@ -169,7 +169,8 @@ class Timeline:
 
     def keeping(self, at: int, pending: Iterable[int], numbers: Iterable[int]) -> Cut:
         """Return the crash that keeps only these of the pending changes, and all that they need."""
-        lost = set(pending)
+        # A cut also lists what failed syncs have discarded, even outside this timeline.
+        lost = {number for number in pending if number in self.settled_at}
         todo = list(numbers)
         while todo:
             number = todo.pop()
