@@ -199,6 +199,7 @@ put("a", b"old")
         "os.mkdir('d'); put('d/b'); assert libc.renameat2(-100, b'a', -100, b'd/b', 2) == 0",
         "socket.socket(socket.AF_UNIX).bind('s'); os.chmod('s', 0o600); os.rename('s', 't')",
         "os.mkfifo('q'); os.write(os.open('q', os.O_RDWR | os.O_CREAT), b'1'); os.unlink('q')",
+        "os.mkfifo('q'); os.rename('q', 'q'); os.unlink('q')",
         "os.symlink(os.path.abspath('a'), 'b'); put('b')",
         "os.symlink('world', '../way'); put('../way/b'); os.rename('../way/b', '../way/a')",
         "os.symlink('..', 'up'); put('up/elsewhere')",
