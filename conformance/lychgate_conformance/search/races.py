@@ -18,16 +18,12 @@ from lychgate_conformance.contract.scenario import Operations, Scenario, parse_o
 from lychgate_conformance.errors import NotTested
 from lychgate_conformance.execution.runner import Run, ending, running
 from lychgate_conformance.execution.target import BackendUnderTest
+from lychgate_conformance.search import budget
 from lychgate_conformance.search.crashes import violation_of
 from lychgate_conformance.search.finding import Cause, Event, Kind, Trigger
 from lychgate_conformance.search.history_text import events_until
 from lychgate_conformance.search.pool import processors
 from lychgate_conformance.search.trial import Trial, finding_of, new_store, try_history
-
-RUNS = 5
-"""The number of runs of each race. Other work lies between them, so they meet different loads."""
-_ROUNDS = 15
-"""The number of tasks for which the workers compete in one run."""
 
 
 class Phase(NamedTuple):
@@ -84,7 +80,7 @@ def try_race(backend: BackendUnderTest, name: str) -> Trial:
     round_starts = []  # These are indices into the history.
     with running(backend, Scenario(())) as runner:
         runner.do(_OPENING)
-        for _ in range(_ROUNDS):
+        for _ in range(budget.RACE_ROUNDS):
             start = len(runner.run.history)
             round_starts.append(start)
             for phase in race.phases:
