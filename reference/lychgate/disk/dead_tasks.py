@@ -51,9 +51,13 @@ class DeadTasks:
         """`writers.submit(lines)` appends sealed lines, which are durable on return (D10, D17)."""
 
     def prepare(self) -> None:
-        """Create the file if it is missing (D9). Reject a foreign one (F3)."""
+        """Create the file if it is missing, and reject one that another program has written.
+
+        A missing file causes a warning only while `_expects_file` says that there should be one.
+        """
         with Reporting("opening", self._live_path):
-            # The flag is read first, because another worker may create the file meanwhile.
+            # The lock file says whether a dead-letter file has existed. We ask before we look for
+            # that file, because another worker may create it meanwhile.
             self._expects_file = had_dead_file(self._fs, self._lock_path)
             is_new = not self._expects_file
             try:
@@ -65,8 +69,10 @@ class DeadTasks:
                     raise
             else:
                 self._expects_file = True
+
         self._alone("opening", self._letters.prepare)
-        self._expects_file |= is_new
+        if is_new:
+            self._expects_file = True  # It has just been created.
 
     def remove(self, ids: frozenset[bytes]) -> int:
         """Drop all lines of these stored ids, and return how many of the ids had one (D12, D26)."""
@@ -81,36 +87,44 @@ class DeadTasks:
         self._stats.count("dead_lines_dropped", removal.damaged)
         return removal.chosen
 
-    def expire(self, end: float) -> float:
-        """Drop the tasks that died at or before `end`. Return when the oldest other one died."""
-        oldest = math.inf
+    def expire(self, cutoff: float) -> float:
+        """Drop the tasks that died at or before `cutoff`.
 
-        def is_over(line: bytes) -> bool:
-            nonlocal oldest
-            died = failed_at(body_of(line))
-            if died is not None and died > end:
-                oldest = min(oldest, died)
-            return died is not None and died <= end
+        Return when the oldest remaining task died, or infinity if none remains.
+        """
+        oldest_kept = math.inf
 
+        def is_expired(line: bytes) -> bool:
+            nonlocal oldest_kept
+            died_at = failed_at(body_of(line))
+            if died_at is None:
+                return False  # Another program has written this line.
+            if died_at > cutoff:
+                oldest_kept = min(oldest_kept, died_at)
+            return died_at <= cutoff
+
+        # Most sweeps find nothing, so we read the file before we pay for a copy of it.
         with self._reading("retention") as snapshot:
-            is_any_over = any(map(is_over, self._valid_lines(snapshot)))
-        if is_any_over:  # Most sweeps find nothing, and so need no copy of the file.
-            self._stats.count("dead_tasks_expired", self._drop(is_over))
-        return oldest
+            has_expired = any(map(is_expired, self._valid_lines(snapshot)))
+        if has_expired:
+            dropped = self._drop(is_expired)
+            self._stats.count("dead_tasks_expired", dropped)
+        return oldest_kept
 
     def page(self, codec: Codec, limit: int | None, offset: int) -> list[DeadTask]:
-        """Return the records in the order of the file, without the first `offset` (D8, D16)."""
+        """Return up to `limit` records in the order of the file, without the first `offset`."""
         found: list[DeadTask] = []
         with self._reading("list_dead_tasks") as snapshot:
             for body in map(body_of, self._valid_lines(snapshot)):
                 is_record = record_id(body) is not None
                 if is_record and offset > 0:
-                    offset -= 1
+                    offset -= 1  # A record before the page is not worth parsing.
                 elif is_record and (dead := parse_dead(codec, body)) is not None:
                     found.append(dead)
-                else:
+                else:  # The checksum is right, but the line is not one of our records.
                     self._stats.count("dead_lines_skipped")
                     self._stats.report("foreign_files", _foreign_lines(self._live_path))
+
                 if len(found) == limit:
                     break
         return found
@@ -120,25 +134,35 @@ class DeadTasks:
         with self._reading("find_dead_task") as snapshot:
             if snapshot is None:
                 return None
+
+            # The search goes backwards, so the first valid line is the newest.
             start = id_field(stored_id)
             for line in lines_starting_with(self._fs, snapshot.fd, snapshot.end, start):
-                if is_valid(line) and (dead := parse_dead(codec, body_of(line))) is not None:
-                    return dead
+                if is_valid(line):
+                    dead = parse_dead(codec, body_of(line))
+                    if dead is not None:
+                        return dead
                 self._stats.count("dead_lines_skipped")
         return None
 
     @contextmanager
     def _reading(self, action: str) -> Iterator[Snapshot | None]:
+        """Keep the file open during a block, which gets None if there is no file.
+
+        The block runs without the lock. Its `OSError` becomes a `StorageError` that names `action`.
+        """
         snapshot = self._alone(action, self._letters.snapshot)
         if snapshot is None:
             yield None
             return
+
         with closing(self._fs, snapshot.fd), Reporting(action, self._live_path):
-            if snapshot.end < snapshot.size:
+            if snapshot.end < snapshot.size:  # A torn line follows the last complete one.
                 self._stats.count("dead_tails_skipped")
             yield snapshot
 
     def _valid_lines(self, snapshot: Snapshot | None) -> Iterator[bytes]:
+        """Yield the complete lines whose checksum is right, and count the others."""
         if snapshot is None:
             return
         for lines in complete_lines(self._fs, snapshot.fd, snapshot.end):
@@ -157,7 +181,10 @@ class DeadTasks:
         return self.writers.alone(partial(self._call, action, method, definite))
 
     def _call(self, action: str, method: Callable[[], R], definite: bool) -> R:
-        """Call a method of the core, in this thread's turn, and translate its errors."""
+        """Call a method of the core, in this thread's turn, and translate its errors.
+
+        `action` is for the message. `definite` says that a failure has certainly changed nothing.
+        """
         try:
             with Reporting(action, self._live_path, definite):
                 return method()
@@ -166,6 +193,7 @@ class DeadTasks:
             advice = "call again, or look for the process that holds it (lsof)"
             raise DeadTasksLockTimeout(f"{error}; {advice}") from None
         finally:
+            # The core does not log. It only notes that it has found no file.
             if self._letters.has_missed_live_file:
                 self._letters.has_missed_live_file = False
                 self._report_missing_file()

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 from lychgate.backend import Depth, is_running
 from lychgate.core.fs import Fs, OpenMode, closing
 from lychgate.core.lines import body_of
@@ -13,15 +15,20 @@ from lychgate.ids import added_at
 from lychgate.records import Codec
 from lychgate.stats import Stats
 
-Times = dict[str, tuple[float, float | None]]
-"""Each task has its due time, and since when it has waited, which is None while it runs."""
+
+class _Times(NamedTuple):
+    """The times of one task, in seconds since the epoch."""
+
+    due_at: float
+    waiting_since: float | None  # This is None while the task runs.
 
 
 def count_tasks(fs: Fs, directory: str, prefix: str, codec: Codec, stats: Stats) -> Depth:
     """Count the tasks, and report each log that had to be left out. Raises StorageError."""
     with Reporting("listing the logs", directory):
         paths = Wal(fs, directory, prefix).paths()
-    tasks: Times = {}
+
+    tasks: dict[str, _Times] = {}  # During an adoption, two logs may have the same id.
     for path in paths:
         try:
             with closing(fs, fs.open(path, OpenMode.READ)) as log:
@@ -34,21 +41,29 @@ def count_tasks(fs: Fs, directory: str, prefix: str, codec: Codec, stats: Stats)
         except OSError as error:
             message = f"the tasks in {path!r} are not counted ({error.strerror}); check that file"
             stats.report("wal_files_unreadable", message)
+
     now = fs.now()
-    due = [since for due_at, since in tasks.values() if due_at <= now]
-    ages = [max(0.0, now - since) for since in due if since is not None]
-    return Depth(len(tasks), len(due), max(ages, default=None))
+    due = [task for task in tasks.values() if task.due_at <= now]
+    ages = [max(0.0, now - task.waiting_since) for task in due if task.waiting_since is not None]
+    return Depth(waiting=len(tasks), due=len(due), oldest_s=max(ages, default=None))
 
 
-def _times(fs: Fs, log: int, codec: Codec) -> Times:
-    """Return by id when each task is due, and since when it waits (None while it runs)."""
-    times: Times = {}
-    written_at = fs.status(log).modified_at  # This stands in for the time that a chosen id lacks.
+def _times(fs: Fs, log: int, codec: Codec) -> dict[str, _Times]:
+    """Return the times of each task in an open log, by the task's id."""
+    times: dict[str, _Times] = {}
+    written_at = fs.status(log).modified_at
     for line in replay(fs, log).tasks.values():
-        if isinstance(task := parse_wal(body_of(line)), WalAdd):
-            runs = is_running(decode_payload(codec, task.payload)) and _has_owner(fs, log)
-            since = task.publish_at or added_at(task.task_id) or written_at
-            times[task.task_id] = (task.publish_at or 0.0, None if runs else since)
+        task = parse_wal(body_of(line))
+        if not isinstance(task, WalAdd):
+            continue
+
+        # A task that is stored as running waits again if its worker has died.
+        if is_running(decode_payload(codec, task.payload)) and _has_owner(fs, log):
+            waiting_since = None
+        else:
+            # Our ids contain their time. For an id that a caller chose, the log's time must do.
+            waiting_since = task.publish_at or added_at(task.task_id) or written_at
+        times[task.task_id] = _Times(task.publish_at or 0.0, waiting_since)
     return times
 
 

@@ -22,13 +22,14 @@ def make_directory(fs: Fs, path: str) -> None:
         try:
             fs.fsync_dir(dirname(path))
         except OSError as error:
+            # An existing level may belong to somebody else, or lie on a read-only file system.
             if path in created or error.errno not in _NOT_OURS:
                 raise
         path = dirname(path)
 
 
 def _create(fs: Fs, path: str, with_parents: bool = True) -> set[str]:
-    """Return the directories that had to be created."""
+    """Create a directory unless it exists, and return the paths of all that were created."""
     try:
         fs.make_dir(path)
     except (FileExistsError, IsADirectoryError):
@@ -39,5 +40,6 @@ def _create(fs: Fs, path: str, with_parents: bool = True) -> set[str]:
     except FileNotFoundError:
         if not with_parents or path == "/":
             raise
-        return _create(fs, dirname(path)) | _create(fs, path, with_parents=False)
+        created_parents = _create(fs, dirname(path))
+        return created_parents | _create(fs, path, with_parents=False)
     return {path}

@@ -31,9 +31,14 @@ class Reporting:
     def __exit__(self, kind: object, error: object, traceback: object) -> None:
         # An error without errno is not that of a system call, and passes through. It is the
         # core's `LockTimeout`, or comes from a signal handler of the caller.
-        if isinstance(error, OSError) and error.errno and not isinstance(error, LychgateError):
-            path = str(error.filename or self._path)
-            action = self._action
-            if self._needs is not None and error.errno in _NO_ROOM and (size := self._needs()):
-                action += f", which needs {size:,} free bytes,"
-            raise StorageError(action, error, path, self.definite) from error
+        if not isinstance(error, OSError) or not error.errno or isinstance(error, LychgateError):
+            return
+
+        action = self._action
+        if self._needs is not None and error.errno in _NO_ROOM:
+            needed_bytes = self._needs()
+            if needed_bytes:
+                action += f", which needs {needed_bytes:,} free bytes,"
+
+        path = str(error.filename or self._path)
+        raise StorageError(action, error, path, self.definite) from error

@@ -47,6 +47,7 @@ def check_names(fs: Fs, directory: str, prefix: str) -> list[str]:
                 "was changed. Use another path or prefix, or let Rage finish and then move its "
                 "files away"
             )
+
     other_version = re.compile(re.escape(prefix) + OTHER_VERSION)
     return [f"{directory}/{name}" for name in names if other_version.fullmatch(name)]
 
@@ -70,8 +71,9 @@ def is_foreign_log(fs: Fs, fd: int) -> bool:
     A power cut can leave stale bytes that look the same. Keeping those costs only a message.
     """
     for line in _valid_lines(fs, fd):
-        if (record := parse_wal(body_of(line))) is not None:
-            return is_task_of_rage(record)
+        record = parse_wal(body_of(line))
+        if record is not None:
+            return is_task_of_rage(record)  # Rage's lines differ from ours only in the payload.
     return not _is_blank_or_torn(fs, fd)
 
 
@@ -81,12 +83,18 @@ def check_dead_file(fs: Fs, live_path: str, lock_path: str) -> None:
     We create the lock file first. So if that is missing, no crash of ours explains unreadable data.
     """
     with closing(fs, fs.open(live_path, OpenMode.READ)) as fd:
-        has_foreign_line = False
+        is_foreign = False
         for body in map(body_of, _valid_lines(fs, fd)):
             if record_id(body) is not None:
-                return
-            has_foreign_line |= parse_wal(body) is None  # Stale bytes may be those of a log.
-        if has_foreign_line or (_flag(fs, lock_path) is None and not _is_blank_or_torn(fs, fd)):
+                return  # One dead task of ours proves that the file is ours.
+            # A power cut may leave stale lines of our own log here, which are not foreign.
+            if parse_wal(body) is None:
+                is_foreign = True
+
+        if not is_foreign and _flag(fs, lock_path) is None:  # There is no lock file.
+            is_foreign = not _is_blank_or_torn(fs, fd)
+
+        if is_foreign:
             raise ConfigError(
                 f"{live_path} contains no dead task that lychgate understands, so Rage or another "
                 "program has written it. Nothing was changed. Use another path or prefix, or move "
@@ -128,5 +136,6 @@ def _is_blank_or_torn(fs: Fs, fd: int) -> bool:
     for chunk in chunks(fs, fd, fs.status(fd).size):
         if b"\n" in chunk:
             return False
-        start = start or chunk.strip(b"\0")
+        if not start:  # The first chunk that has data shows whether it begins like a checksum.
+            start = chunk.strip(b"\0")
     return _TORN_LINE.fullmatch(start) is not None

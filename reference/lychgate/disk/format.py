@@ -59,9 +59,10 @@ def _fits(line: bytes) -> bytes:
 
 def _payload(codec: Codec, value: object) -> bytes:
     """Return a value as plain JSON, or else as `=codec=base64`, which has no newline."""
-    name, data = encode_value(codec, value)  # What can be read can be written back (D39).
+    name, data = encode_value(codec, value)  # An `Undecodable` keeps its codec and its bytes.
     if name == JSON.name and not isinstance(value, Undecodable):
         return data
+
     if not name.isascii() or "=" in name or "\n" in name:
         raise Refused(f"{name!r} cannot be the name of a codec")
     return b"=%b=%b" % (name.encode("ascii"), b64encode(data))
@@ -71,9 +72,12 @@ def decode_payload(codec: Codec, payload: bytes) -> object:
     """Return the value of a WAL payload, or an `Undecodable` if this codec cannot read it (W7)."""
     if not payload.startswith(b"="):
         return decode_value(codec, JSON.name, payload)
+
+    # Any payload but plain JSON has the form `=codec=base64`.
     try:
-        field, encoded = payload[1:].split(b"=", 1)
-        return decode_value(codec, field.decode("ascii"), b64decode(encoded, validate=True))
+        name, encoded = payload[1:].split(b"=", 1)
+        data = b64decode(encoded, validate=True)
+        return decode_value(codec, name.decode("ascii"), data)
     except ValueError:
         return Undecodable("", payload)
 
@@ -94,7 +98,8 @@ class WalRemove(NamedTuple):
 def wal_add_line(codec: Codec, task_id: str, task: object, publish_at: float | None) -> bytes:
     """Return the line that adds a task. Raises Refused."""
     due = 0 if publish_at is None else checked_time(publish_at)
-    return _fits(seal(b"add:%b:%a:%b" % (quote_id(task_id), due, _payload(codec, task))))
+    body = b"add:%b:%a:%b" % (quote_id(task_id), due, _payload(codec, task))
+    return _fits(seal(body))
 
 
 def wal_remove_line(task_id: str) -> bytes:
@@ -103,15 +108,20 @@ def wal_remove_line(task_id: str) -> bytes:
 
 
 def parse_wal(body: bytes) -> WalAdd | WalRemove | None:
-    """Return the record in the body of a valid line, or None if this version does not know it."""
+    """Return the record in the body of a valid line, or None if this version does not know it.
+
+    A body is `rem:{id}` or `add:{id}:{publish_at}:{payload}`, where the time 0 means "at once".
+    """
     kind, _, rest = body.partition(b":")
     try:
         if kind == b"rem":
             return WalRemove(unquote_id(rest))
         if kind != b"add":
             return None
+
         field, time, payload = rest.split(b":", 2)
-        task_id, publish_at = check_id(unquote_id(field)), float(time)
+        task_id = check_id(unquote_id(field))
+        publish_at = float(time)
         # No removal could name a task whose id we would write in another way.
         if quote_id(task_id) != field or not math.isfinite(publish_at):
             return None
@@ -133,7 +143,8 @@ _CONTEXT_LAST = b',"context":'  # No JSON string contains this, because its quot
 
 
 def dead_line(codec: Codec, dead: DeadTask) -> bytes:
-    """Return the line of a dead task. Raises Refused."""
+    """Return the line of a dead task: a checksum and one JSON object. Raises Refused."""
+    # The head is the object up to the context, without its closing brace.
     try:
         head = _DEAD_HEAD % (
             json_text(dead.task_id),
@@ -148,6 +159,7 @@ def dead_line(codec: Codec, dead: DeadTask) -> bytes:
         raise Refused(f"this dead task cannot be encoded: {error}") from error
     if dead.traceback:
         head += f',"traceback":{json_text(dead.traceback)}'
+
     body = b"%b%b}" % (head.encode("ascii"), _context_fields(codec, dead.context))
     assert body.startswith(_ID_FIRST), "record_id reads the id from the front"
     return _fits(seal(body))
@@ -181,8 +193,13 @@ class IdFilter:
 
     def matches(self, line: bytes) -> bool:
         # The bytes up to the first quote rule out most lines, at a third of the cost of the id.
-        if line[_ID_AT : line.find(b'"', _ID_AT)] not in self._starts:
+        """Return True if the line has one of the ids, and then add that id to `found`."""
+        # Every id begins at the same offset. Its bytes up to the first quote, which may be an
+        # escaped one, rule out most lines at a third of the cost of parsing the whole id.
+        id_start = line[_ID_AT : line.find(b'"', _ID_AT)]
+        if id_start not in self._starts:
             return False
+
         task_id = record_id(body_of(line))
         if task_id not in self._ids:
             return False
@@ -193,19 +210,23 @@ class IdFilter:
 def parse_dead(codec: Codec, body: bytes) -> DeadTask | None:
     """Return the dead task in the body of a valid line, or None if the line is foreign."""
     # A JSON context is the last field. We decode it apart, so a bad one spoils no other field.
-    head, found, tail = body.partition(_CONTEXT_LAST)
+    head, context_key, tail = body.partition(_CONTEXT_LAST)
     try:
-        fields = json.loads(head + b"}" if found else body)
-        if found:
-            name, data = JSON.name, tail[:-1]
-        else:
-            name, data = str(fields["codec"]), b64decode(fields["data"], validate=True)
+        if context_key:
+            fields = json.loads(head + b"}")
+            codec_name = JSON.name
+            data = tail[:-1]  # The last brace closes the record.
+        else:  # Another codec has encoded the context.
+            fields = json.loads(body)
+            codec_name = str(fields["codec"])
+            data = b64decode(fields["data"], validate=True)
+
         enqueued_at = fields["enqueued_at"]
         return DeadTask(
             task_id=check_id(fields["task_id"]),
             task_class=str(fields["task_class"]),
             attempts=int(fields["attempts"]),
-            context=decode_value(codec, name, data),
+            context=decode_value(codec, codec_name, data),
             error_class=public_name(str(fields["error_class"])),
             error_message=str(fields["error_message"]),
             failed_at=float(fields["failed_at"]),
@@ -221,8 +242,12 @@ def failed_at(body: bytes) -> float | None:
 
     This costs a tenth of `parse_dead`. It is safe because a JSON string would escape the quotes.
     """
+    _, _, after_key = body.partition(b',"failed_at":')
+    number, _, _ = after_key.partition(b",")
     try:
-        time = float(body.partition(b',"failed_at":')[2].partition(b",")[0])
+        time = float(number)
     except ValueError:
         return None
-    return time if math.isfinite(time) and body.startswith(_ID_FIRST) else None
+
+    is_ours = math.isfinite(time) and body.startswith(_ID_FIRST)
+    return time if is_ours else None

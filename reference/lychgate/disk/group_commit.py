@@ -72,20 +72,24 @@ class GroupCommit(Generic[T]):
     def _submit(self, items: list[T]) -> None:
         """Lead a new batch, or join one and wait. Start again if its leader has never written."""
         while True:
+            # A leader holds the lock `led` of its batch from before anybody can join it.
             mine: Batch[T] = Batch(self._threads.lock())
             with mine.led:
                 batch = self._join(items, mine)  # Join
                 if batch is mine:
                     return self._lead(batch)
+
+            # We are a follower. The lock becomes free when the leader leaves, for whatever reason.
             with batch.led:  # Wake
                 if batch.state is State.COLLECTING:
                     batch.state = State.ABANDONED
+
             if batch.state is State.WRITING:  # The leader has left in the middle of its write.
                 cause = OSError(errno.EINTR, "the thread that wrote for this one was interrupted")
                 raise StorageError("a shared write", cause, "", definite=False)
             if batch.state is State.ENDED:
                 if batch.error is not None:
-                    raise copy(batch.error)
+                    raise copy(batch.error)  # Each thread needs a traceback of its own.
                 return None
             # Nothing of an abandoned batch was written, so its items join another one.
 
@@ -113,6 +117,7 @@ class GroupCommit(Generic[T]):
         self._write(batch.items)  # Write, Fsync
 
     def _in_turn(self, function: Callable[[], R]) -> R:
+        """Call a function under the lock `_turn`, for which we wait at most `_wait_seconds`."""
         try:
             if not self._turn.acquire(timeout=self._wait_seconds):
                 raise DeadTasksLockTimeout(
@@ -121,17 +126,22 @@ class GroupCommit(Generic[T]):
             return function()
         finally:
             # An interrupt may hide whether we have got the lock, but the lock knows its holder.
+            # `suppress` would run Python code first, in which an interrupt could skip the release.
             try:
                 self._turn.release()
             except RuntimeError:
                 pass
 
     def _unless_nested(self, function: Callable[[A], R], argument: A) -> R:
-        """Reject the call of a signal handler that has interrupted another call of its thread."""
+        """Call `function(argument)`, unless this thread is already in a call on this store.
+
+        That happens if a signal handler has interrupted one call, and makes another.
+        """
         caller = self._threads.current()
         if caller in self._callers:
             cause = OSError(errno.EDEADLK, "this thread is in another call on the same store")
             raise StorageError("a nested call", cause, "", definite=True)
+
         try:
             self._callers.add(caller)
             return function(argument)

@@ -26,12 +26,14 @@ def check_prefix(prefix: str) -> str:
         raise ConfigError(f"prefix must be a string, not {type(prefix).__name__}")
     if "/" in prefix or "\0" in prefix:
         raise ConfigError("prefix must not contain '/' or NUL, because it begins file names")
+
     try:
         size = len(prefix.encode("utf-8", "surrogateescape"))
     except UnicodeEncodeError:
         raise ConfigError("prefix must be encodable as a file name") from None
-    if size > _NAME_BYTES_MAX - _TAIL_BYTES_MAX:
-        raise ConfigError(f"prefix must be at most {_NAME_BYTES_MAX - _TAIL_BYTES_MAX} bytes long")
+    size_max = _NAME_BYTES_MAX - _TAIL_BYTES_MAX  # The rest of each file name must fit too.
+    if size > size_max:
+        raise ConfigError(f"prefix must be at most {size_max} bytes long")
     return prefix
 
 

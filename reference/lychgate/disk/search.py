@@ -15,9 +15,11 @@ def lines_starting_with(fs: Fs, fd: int, end: int, start: bytes) -> Iterator[byt
 
     A line must end at `end`. The checksums of the lines are not checked.
     """
-    for found in _offsets_backward(fs, fd, end, start):
-        offset = found - HEADER_BYTES
-        if offset == 0 or (offset > 0 and read_exactly(fs, fd, offset - 1, 1) == b"\n"):
+    for body_offset in _offsets_backward(fs, fd, end, start):
+        # A body follows its checksum. The match counts only if a line begins with that checksum.
+        offset = body_offset - HEADER_BYTES
+        follows_newline = offset > 0 and read_exactly(fs, fd, offset - 1, 1) == b"\n"
+        if offset == 0 or follows_newline:
             yield _line_at(fs, fd, offset, end)
 
 
@@ -27,9 +29,11 @@ def _offsets_backward(fs: Fs, fd: int, end: int, wanted: bytes) -> Iterator[int]
     for stop in range(end, 0, -WINDOW_BYTES):
         first = max(0, stop - WINDOW_BYTES)
         window = read_exactly(fs, fd, first, min(stop + overlap, end) - first)
-        found = len(window)
-        while (found := window.rfind(wanted, 0, found + overlap)) >= 0:
+
+        found = window.rfind(wanted)
+        while found >= 0:
             yield first + found
+            found = window.rfind(wanted, 0, found + overlap)  # The next match must begin earlier.
 
 
 def _line_at(fs: Fs, fd: int, offset: int, end: int) -> bytes:

@@ -71,10 +71,12 @@ class Tasks:
         self._fs = fs
         self._directory = directory
         self._stats = stats
+
         self.ids = TaskIds(fs)
         self._wal = Wal(fs, directory, prefix)
         self.writers = GroupCommit[Change](threads, self._write)
         self._fsync_timer = Timer(fsync_frequency)
+
         # `newly_adopted` has not yet returned these keys. The value says whether `pending` has.
         self._adopted: dict[bytes, bool] = {}
         self._foreign: dict[str, Status] = {}  # These logs are read again only if they change.
@@ -87,6 +89,8 @@ class Tasks:
             self._adopt_orphans()
             with suppress(StorageError):  # A reader needs no fsync, and the next writer is told.
                 self._sync_if_due(self._fs.now())
+
+            # `newly_adopted` will still return these tasks, but the caller has now seen them.
             self._adopted = dict.fromkeys(self._adopted, True)
             return list(self._wal.waiting.values())
 
@@ -103,9 +107,11 @@ class Tasks:
             try:
                 self._adopt_orphans()
             except StorageError:
-                # A value is True if `pending` has already returned that task.
-                if all(self._adopted.values()):
+                # `_adopted` says for each key whether `pending` has already returned its task.
+                has_unseen_task = not all(self._adopted.values())
+                if not has_unseen_task:
                     raise
+
             keys, self._adopted = self._adopted, {}
             return [self._wal.waiting[key] for key in keys if key in self._wal.waiting]
 
@@ -120,13 +126,17 @@ class Tasks:
         self.writers.alone(self._sync)
 
     def close(self) -> None:
+        """Fsync and close the log, while no other thread uses it."""
+
         def close_log() -> None:
             self.is_closed = True
             try:
                 with suppress(StorageError):  # `Wal.close` tries again, with a new file.
                     self._sync()
             finally:
-                size = self._size()  # `Wal.close` forgets the tasks.
+                # On a full device, the error says how much room the tasks need. We measure that
+                # now, because `Wal.close` forgets them.
+                size = self._size()
                 with Reporting("close", self._directory, definite=False, needs=lambda: size):
                     self._wal.close()
 
@@ -141,19 +151,28 @@ class Tasks:
     def _write(self, changes: list[Change]) -> None:
         """Add and remove tasks. The kernel has the lines when this returns (W8)."""
         self._check_open()
+
+        # The removal of an unknown task needs no line.
         added = {change.key for change in changes if change.is_addition}
-        # The removal of an unknown task needs no line (W10).
-        lines = [line for key, line, _ in changes if key in added or key in self._wal.waiting]
+        lines = []
+        for change in changes:
+            if change.key in added or change.key in self._wal.waiting:
+                lines.append(change.line)
+
         if lines:
             self._append(lines)
         elif self._wal.needs_rewrite:
-            self._sync()  # This may repeat a removal whose fsync has failed (W9).
+            self._sync()  # This may repeat a removal whose fsync has failed.
+
+        # The caller knows a task that it has changed, so `newly_adopted` must not return it.
         for change in changes:
             self._adopted.pop(change.key, None)
         self._sync_if_due(self._fs.now())
 
     def _append(self, lines: list[bytes]) -> None:
-        # A write that fails leaves its last line torn, but it may have completed earlier ones.
+        """Write lines to the log, and schedule their fsync."""
+        # A write that fails leaves its last line torn, but it may have completed earlier ones. So
+        # only for a single line is it definite that a failure has changed nothing.
         definite = len(lines) == 1
         with Reporting("writing the log", self._directory, definite, lambda: self._size(lines)):
             try:
@@ -165,10 +184,11 @@ class Tasks:
                 self._fsync_timer.start(self._fs.now())  # A tick also drops what was half written.
 
     def _sync_if_due(self, now: float) -> None:
-        if self._fsync_timer.is_due(now):  # W3
+        if self._fsync_timer.is_due(now):
             self._sync()
 
     def _sync(self) -> None:
+        """Make the log durable, even if somebody has deleted or replaced its file (ESTALE)."""
         with Reporting("the fsync of the log", self._directory, definite=False, needs=self._size):
             try:
                 self._wal.sync()
@@ -185,22 +205,31 @@ class Tasks:
         return sum(map(len, self._wal.waiting.values())) + sum(map(len, new_lines))
 
     def _adopt_orphans(self) -> None:
-        """Try every orphan, because a small one may fit. Then raise the first error."""
+        """Take over the tasks of each log whose process has ended.
+
+        We raise the first error only after we have tried every log, because a smaller one may still
+        fit on a full device.
+        """
         self._check_open()
         with Reporting("listing the logs", self._directory):
             paths = self._wal.paths()
+
         errors: list[StorageError] = []
         for path in paths:
+            if path == self._wal.own_path:
+                continue
             try:
-                orphan = None if path == self._wal.own_path else self._adopt(path)
+                orphan = self._adopt(path)
             except StorageError as error:
                 errors.append(error)
                 continue
+
             if orphan is not None:
-                self._adopted |= dict.fromkeys(orphan.tasks, False)
-                self.ids.observe_all(orphan.tasks)
+                self._adopted |= dict.fromkeys(orphan.tasks, False)  # No caller has seen them yet.
+                self.ids.observe_all(orphan.tasks)  # Our next ids must sort after these.
                 self._stats.count("wal_files_merged")
                 self._stats.count("wal_lines_skipped", orphan.skipped)
+
         if errors:
             raise errors[0]
 
@@ -209,11 +238,16 @@ class Tasks:
         try:
             return self._wal.adopt(path) if self._may_adopt(path) else None
         except OSError as error:
-            if (orphan := self._read(path)) is None:  # This must not stop the other logs (W14).
+            # If the fault lies with that log, it must not keep us from adopting the others.
+            orphan = self._read(path)
+            if orphan is None:
                 message = f"the log {path!r} cannot be read ({error.strerror}); check that file"
                 self._stats.report("wal_files_unreadable", message)
                 return None
-            size = max(self._size(), sum(map(len, orphan.tasks.values())))
+
+            # The log is readable, so the copy has failed. The error says how much room it needs.
+            orphan_size = sum(map(len, orphan.tasks.values()))
+            size = max(self._size(), orphan_size)
             with Reporting("adopting a log", self._directory, needs=lambda: size):
                 raise
 
@@ -228,8 +262,10 @@ class Tasks:
     def _is_foreign(self, path: str, fd: int) -> bool:
         """Return True if we understand no line of a log, and tell the operator so."""
         status = self._fs.status(fd)
-        if self._foreign.get(path) != status and not is_foreign_log(self._fs, fd):
+        is_known_foreign = self._foreign.get(path) == status  # It has not changed since we read it.
+        if not is_known_foreign and not is_foreign_log(self._fs, fd):
             return False
+
         self._foreign[path] = status
         self._stats.report("foreign_files", not_understood(path))
         return True

@@ -1,1 +1,14 @@
-"""The SQL backend lets many workers share one database; each claims a task before it runs it."""
+"""The SQL backend lets many workers share one database; each claims a task before it runs it.
+
+backend        has `Sql`, with the seven methods for callers without a queue
+store          has the claims and heartbeats that a queue uses
+statements     has the SQL that both of them send
+rows           converts tasks to rows, and back
+pool           keeps the connections, and runs and repeats transactions
+schema         creates the tables, and checks their version
+driver         is the interface that `sqlite`, `postgres` and `mariadb` implement
+sqlite_files   makes the names of SQLite's files durable
+fork           closes SQLite's connections while the process forks
+options        checks the options, and chooses the driver for a URL
+errors         has `SqlError` and `SchemaError`
+"""

@@ -13,6 +13,7 @@ import math
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 from typing import ClassVar, Self, TypeVar
 
 from lychgate.backend import ClaimLost, Depth, PendingTask
@@ -54,10 +55,10 @@ class _Caller:
 
     id: str
     lock: Lock  # Calls that begin or end claims take turns.
-    tokens: dict[str, int] = field(default_factory=dict)
+    tokens: dict[str, int] = field(default_factory=dict)  # Each claimed id has a fencing token.
     is_worker: bool = False  # A worker sends heartbeats.
-    owns_new_tasks: bool = False
-    may_have_unknown_claims: bool = False
+    owns_new_tasks: bool = False  # It claims each task that it adds without a due time.
+    may_have_unknown_claims: bool = False  # A failed call may have left claims that `tokens` lacks.
     heartbeat_due: float = -math.inf  # This is a time of the monotonic clock.
 
 
@@ -133,13 +134,14 @@ class Sql:
         self.codec = check_codec(codec)
         self._clock = clock or SystemClock()
         self._threads = threads
+
         driver = driver_of(url, OsFs().resolve, self._options.deadline, clock)
         self._pool = Pool(driver, pool_size, self._clock.pid, threads, intercept)
         self._sql = Statements(driver.dialect)
         self._ids = TaskIds(self._clock)
         self._stats = Stats()
         self._store = self.as_store(self._clock)
-        self._callers: dict[int, _Caller] = {}
+        self._callers: dict[int, _Caller] = {}  # The key is a process id.
 
         def find_tables(db: Connection) -> None:
             check(driver, version_of(driver, db))
@@ -148,7 +150,8 @@ class Sql:
         try:
             self._pool.transact("open", find_tables, write=False)
             if driver.dialect.is_embedded:
-                self._pool.close_idle()  # A web server may now fork in C, as `fork.py` explains.
+                # A web server may fork next, and no connection to SQLite may be open during a fork.
+                self._pool.close_idle()
         except BaseException:
             self._pool.close()
             raise
@@ -182,30 +185,34 @@ class Sql:
             SqlError: The database has failed. `definite` says whether nothing has changed.
         """
         caller = self._caller()
-        is_claimed = caller.owns_new_tasks and publish_at is None
+        must_claim = caller.owns_new_tasks and publish_at is None
         new = NewTask(self._ids.next() if task_id is None else task_id, task, publish_at)
-        if task_id is None and not is_claimed:
-            return str(self._store.put([new])[0])
+
+        # A new id replaces no task, so unless we claim it, a plain insertion is enough.
+        if task_id is None and not must_claim:
+            [receipt] = self._store.put([new])
+            return str(receipt)
+
         row = new_row(self.codec, new)
 
-        def timed(db: Connection) -> NewRow:
+        def row_with_due_time(db: Connection) -> NewRow:
             return self._sql.with_due_times(db, [row], self._clock.now)[0]
 
         def retry(db: Connection, fence: Fence) -> bool:
-            return self._sql.retry(db, fence, timed(db))
+            return self._sql.retry(db, fence, row_with_due_time(db))
 
         def add(db: Connection) -> bool:
-            if not self._sql.replace_unclaimed(db, timed(db)):
-                return False
-            if is_claimed:
+            if not self._sql.replace_unclaimed(db, row_with_due_time(db)):
+                return False  # Another worker has claimed the task with this id.
+            if must_claim:
                 self._sql.claim_new(db, caller.id, row.id)
             return True
 
         with caller.lock:
             is_retry = row.id in caller.tokens
-            self._change("add_task", row.id, retry, add)
-            if is_claimed and not is_retry:
-                caller.tokens[row.id] = 1
+            self._change("add_task", row.id, if_claimed=retry, otherwise=add)
+            if must_claim and not is_retry:
+                caller.tokens[row.id] = 1  # A fencing token counts the claims of its row.
         return new.task_id
 
     def remove_task(self, task_id: str) -> None:
@@ -217,9 +224,8 @@ class Sql:
             SqlError: The database has failed. `definite` says whether nothing has changed.
         """
         key = stored_id(task_id)
-        self._change(
-            "remove_task", key, self._sql.delete, lambda db: self._sql.delete_unclaimed(db, key)
-        )
+        delete_unclaimed = partial(self._sql.delete_unclaimed, task_id=key)
+        self._change("remove_task", key, if_claimed=self._sql.delete, otherwise=delete_unclaimed)
 
     def pending_tasks(self) -> list[PendingTask]:
         """Claim up to `batch_size` due tasks, oldest first.
@@ -235,35 +241,26 @@ class Sql:
             SqlError: The database has failed. `definite` says whether nothing has changed.
         """
         caller = self._caller()
-
-        def claim(db: Connection) -> list[TaskRow]:
-            rows = self._sql.claims_of(db, caller.id) if caller.may_have_unknown_claims else []
-            rows = [row for row in rows if caller.tokens.get(row.id) != row.token]
-            return rows + self._sql.claim(db, caller.id, None, max(0, batch_size - len(rows)))
-
-        def give_up(db: Connection) -> None:
-            for row, record in dead:
-                self._sql.dead_letter(db, Fence(row.id, caller.id, row.token), record)
-
-        batch_size, max_claims = self._options.batch_size, self._options.max_claims
         caller.is_worker = True
         self.tick(self._clock.now())
+
         with caller.lock:
+            # An idle worker asks often, so it looks for work before it takes any write lock.
             if not caller.may_have_unknown_claims:
-                if not self._pool.read("poll", lambda db: self._sql.has_work(db, caller.id, None)):
+                has_work = partial(self._sql.has_work, owner=caller.id, slot=None)
+                if not self._pool.read("poll", has_work):
                     return []
-            # The claims are committed first, so that a crash in the decoder is counted.
-            rows = self._transact("pending_tasks", claim)
+
+            # The claims are committed first, so that a crash in the decoder is counted. If this
+            # call fails from here on, the flag makes the next one find these claims again.
+            rows = self._transact("pending_tasks", partial(self._claim_batch, caller))
             caller.may_have_unknown_claims = True
-            values = [(row, value_or_dead_row(self.codec, row, max_claims)) for row in rows]
-            dead = [(row, value) for row, value in values if isinstance(value, DeadRow)]
-            sound = [(row, value) for row, value in values if not isinstance(value, DeadRow)]
-            if dead:
-                self._transact("give_up", give_up)
+            decoded = self._decode_or_give_up(caller, rows)
             caller.may_have_unknown_claims = False
-            caller.tokens.update({row.id: row.token for row, _ in sound})
-        self._stats.count("claims_given_up", len(dead))
-        return [(id_of_row(row.id), value, row.publish_at) for row, value in sound]
+            caller.tokens.update({row.id: row.token for row, _ in decoded})
+
+        self._stats.count("claims_given_up", len(rows) - len(decoded))
+        return [(id_of_row(row.id), value, row.publish_at) for row, value in decoded]
 
     def add_dead_task(
         self, task_id: str, context: object, exception: object, task_class: str, attempts: int
@@ -286,13 +283,14 @@ class Sql:
 
         def add(db: Connection) -> bool:
             if not self._sql.delete_unclaimed(db, row.id):
-                return False
+                return False  # Another worker has claimed the task with this id.
             self._sql.add_dead(db, row)
             return True
 
-        self._change(
-            "add_dead_task", row.id, lambda db, fence: self._sql.dead_letter(db, fence, row), add
-        )
+        dead_letter = partial(self._sql.dead_letter, row=row)
+        self._change("add_dead_task", row.id, if_claimed=dead_letter, otherwise=add)
+
+        # A caller that never calls `tick` must still get rid of expired dead tasks.
         try:
             self._store.expire(self._clock.now())
         except (SqlError, SchemaError):
@@ -311,9 +309,11 @@ class Sql:
             Refused: An argument is negative or not an integer.
             SqlError: The database could not be read.
         """
-        wanted = None if limit is None else check_count("limit", limit)
-        skipped = check_count("offset", offset)
-        rows = self._pool.read("list_dead_tasks", lambda db: self._sql.dead(db, wanted, skipped))
+        if limit is not None:
+            check_count("limit", limit)
+        check_count("offset", offset)
+
+        rows = self._pool.read("list_dead_tasks", lambda db: self._sql.dead(db, limit, offset))
         return [dead_task(self.codec, row) for row in rows]
 
     def find_dead_task(self, task_id: str) -> DeadTask | None:
@@ -339,10 +339,10 @@ class Sql:
         """
         if isinstance(task_ids, str):
             raise Refused("task_ids must be a collection of ids; put the one id into a list")
+
         keys = [stored_id(task_id) for task_id in task_ids]
-        return len(
-            self._pool.transact("remove_dead_tasks", lambda db: self._sql.drop_dead(db, keys))
-        )
+        dropped = self._pool.transact("remove_dead_tasks", lambda db: self._sql.drop_dead(db, keys))
+        return len(dropped)
 
     def set_running(self, running: bool) -> None:
         """Say whether the caller runs the tasks that it adds. If not, end its claims.
@@ -354,9 +354,12 @@ class Sql:
         with caller.lock:
             was_worker = caller.is_worker
             caller.is_worker = caller.owns_new_tasks = running
+
             if was_worker and not running:
                 caller.tokens.clear()
-                released = self._transact("leave", lambda db: self._sql.leave(db, caller.id, 0))
+                # The caller gives its tasks back, so this does not count towards `max_claims`.
+                leave = partial(self._sql.leave, owner=caller.id, interruptions=0)
+                released = self._transact("leave", leave)
                 self._stats.count("released", released)
 
     def tick(self, now: float) -> float | None:
@@ -371,11 +374,16 @@ class Sql:
         Raises:
             SqlError: The database has failed. `definite` says whether nothing has changed.
         """
-        caller, elapsed = self._caller(), self._clock.elapsed()
+        caller = self._caller()
+        elapsed = self._clock.elapsed()
         if not caller.is_worker:
-            return min(now + self._options.heartbeat_interval, self._store.expire(now))
+            next_expiry = self._store.expire(now)
+            return min(now + self._options.heartbeat_interval, next_expiry)
+
+        # Heartbeats follow the monotonic clock. Each also frees stale claims and drops dead tasks.
         if elapsed >= caller.heartbeat_due:
-            caller.heartbeat_due = elapsed + self._store.heartbeat(caller.id)
+            seconds_to_next = self._store.heartbeat(caller.id)
+            caller.heartbeat_due = elapsed + seconds_to_next
         return now + (caller.heartbeat_due - elapsed)
 
     def depth(self) -> Depth:
@@ -412,6 +420,38 @@ class Sql:
     def __exit__(self, *raised: object) -> None:
         self.close()
 
+    def _claim_batch(self, caller: _Caller, db: Connection) -> list[TaskRow]:
+        """Return the claims that a failed call has left, and fill the batch with new ones."""
+        unreported = []
+        if caller.may_have_unknown_claims:
+            for row in self._sql.claims_of(db, caller.id):
+                if caller.tokens.get(row.id) != row.token:
+                    unreported.append(row)
+
+        room = max(0, self._options.batch_size - len(unreported))
+        return unreported + self._sql.claim(db, caller.id, slot=None, count=room)
+
+    def _decode_or_give_up(
+        self, caller: _Caller, rows: list[TaskRow]
+    ) -> list[tuple[TaskRow, object]]:
+        """Return each claimed row that can run, with its value. Make dead tasks of the others."""
+        decoded = []
+        dead = []
+        for row in rows:
+            value = value_or_dead_row(self.codec, row, self._options.max_claims)
+            if isinstance(value, DeadRow):
+                dead.append((row, value))
+            else:
+                decoded.append((row, value))
+
+        def give_up(db: Connection) -> None:
+            for row, record in dead:
+                self._sql.dead_letter(db, Fence(row.id, caller.id, row.token), record)
+
+        if dead:
+            self._transact("give_up", give_up)
+        return decoded
+
     def _change(
         self,
         step: str,
@@ -419,7 +459,11 @@ class Sql:
         if_claimed: Callable[[Connection, Fence], bool],
         otherwise: Callable[[Connection], bool],
     ) -> None:
-        """Change a task, under the caller's claim if it has one, or else raise ClaimLost."""
+        """Change the task whose stored id is `key`, in one transaction that errors call `step`.
+
+        If the caller has claimed the task, run `if_claimed`, which ends the claim. If not, run
+        `otherwise`. Either returns False if the task is not the caller's, and we raise ClaimLost.
+        """
         caller = self._caller()
         with caller.lock:
             if key in caller.tokens:
@@ -428,6 +472,7 @@ class Sql:
                 del caller.tokens[key]
             else:
                 is_done = self._transact(step, otherwise)
+
         if not is_done:
             self._stats.count("claims_lost")
             raise ClaimLost(
@@ -449,6 +494,7 @@ class Sql:
         self._pool.check_open()
         pid = self._clock.pid()
         if pid not in self._callers:
-            caller = _Caller(f"{pid}-{self._clock.random(8).hex()}", self._threads.lock())
-            self._callers.setdefault(pid, caller)
+            worker_id = f"{pid}-{self._clock.random(8).hex()}"  # Other hosts may have this pid too.
+            # If two threads get here at once, `setdefault` makes them agree on one value.
+            self._callers.setdefault(pid, _Caller(worker_id, self._threads.lock()))
         return self._callers[pid]

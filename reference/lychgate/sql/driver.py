@@ -64,11 +64,14 @@ class Dialect:
     skip: str = " FOR UPDATE SKIP LOCKED"
     """The clause that does the same, but skips the rows that others have locked."""
     unless_id: str = " ON CONFLICT (id) DO NOTHING"
+    """The clause that makes an INSERT do nothing if the id exists."""
     unless_key: str = (
         " ON CONFLICT (task_key) WHERE task_key IS NOT NULL"
         " DO UPDATE SET task_key = excluded.task_key"
     )
+    """The clause that makes it lock the row which has the key, and add nothing."""
     or_update: str = " ON CONFLICT (id) DO UPDATE SET"
+    """The clause that begins the changes which an INSERT makes if the id exists."""
     by_due: str = ""
     by_slot: str = ""
     """The two hints that follow the name of the table and choose an index."""
@@ -182,7 +185,7 @@ def url_parts(url: str) -> SplitResult:
     """
     parts = None
     with suppress(ValueError):  # Its text may contain the password, so we must not chain it.
-        if _SERVER_URL.fullmatch(url) and url.encode():
+        if _SERVER_URL.fullmatch(url) and url.encode():  # Encoding rejects lone surrogates.
             parts = urlsplit(url)
     if parts is None:
         raise ConfigError(UNREADABLE_URL)
@@ -190,11 +193,18 @@ def url_parts(url: str) -> SplitResult:
 
 
 def without_secrets(parts: SplitResult, names: frozenset[str] = frozenset()) -> str:
-    """Return a server's URL for a message. It says where the server is, and not who logs in."""
-    host = parts.netloc.rpartition("@")[2]
+    """Return a server's URL for a message. It says where the server is, and not who logs in.
+
+    Of the parameters, it keeps those that say where the tables are, and those in `names`.
+    """
+    _, _, host = parts.netloc.rpartition("@")
+    url = f"{parts.scheme}://{host}{parts.path}"
+
     wanted = _PLACES | names
-    kept = "&".join(pair for pair in parts.query.split("&") if pair.partition("=")[0] in wanted)
-    return f"{parts.scheme}://{host}{parts.path}{'?' if kept else ''}{kept}"
+    kept = [pair for pair in parts.query.split("&") if pair.partition("=")[0] in wanted]
+    if kept:
+        url += "?" + "&".join(kept)
+    return url
 
 
 def with_user(parts: SplitResult) -> str:

@@ -33,10 +33,12 @@ class SqlOptions:
             value = getattr(self, name)
             if isinstance(value, bool) or not isinstance(value, int) or not 1 <= value <= 10_000:
                 raise ConfigError(f"{name} must be a whole number from 1 to 10,000")
+
         for name in ("claim_interval", "heartbeat_interval", "stale_threshold"):
             number = as_number(getattr(self, name))
             if number is None or not math.isfinite(number) or number <= 0:
                 raise ConfigError(f"{name} must be a positive, finite number of seconds")
+
         if self.stale_threshold <= self.heartbeat_interval:
             raise ConfigError(
                 "stale_threshold must be more than heartbeat_interval, and should be three times "
@@ -57,17 +59,23 @@ class SqlOptions:
 def driver_of(
     url: object, resolve: Callable[[str], str], deadline: float = 90.0, clock: Clock | None = None
 ) -> Driver:
-    """Return the driver for a URL. Raise ConfigError if the URL or its library is unusable."""
+    """Return the driver for a URL. Raise ConfigError if the URL or its library is unusable.
+
+    For SQLite, `resolve` makes the path absolute, and `clock` replaces the database's own. For a
+    server, `deadline` is the seconds for which we wait for a response.
+    """
     if not isinstance(url, str) or "\0" in url:
         raise ConfigError("url must be text, such as sqlite:///tasks.db")
-    scheme, found, rest = url.partition("://")
-    if found and scheme == "sqlite":
+
+    scheme, separator, rest = url.partition("://")
+    if separator and scheme == "sqlite":
         if not rest.startswith("/") or not rest[1:]:
             raise ConfigError("a SQLite URL is sqlite:///relative.db or sqlite:////absolute.db")
         if rest == "/:memory:" or "=" in rest.partition("?")[2]:
             raise ConfigError("a SQLite URL names a file, and takes no parameters")
         return Sqlite(rest[1:], resolve, clock)
-    if found and scheme in _SERVERS:
+
+    if separator and scheme in _SERVERS:
         module_name, class_name, package = _SERVERS[scheme]
         try:
             module = import_module(module_name)
@@ -75,10 +83,11 @@ def driver_of(
             raise ConfigError(
                 f"{class_name} needs a driver ({error}): pip install '{package}'"
             ) from error
-        driver: Driver = getattr(module, class_name)(
-            url, min(CONNECT_TIMEOUT_S, math.ceil(deadline)), deadline
-        )
+        driver_class = getattr(module, class_name)
+        connect_timeout = min(CONNECT_TIMEOUT_S, math.ceil(deadline))
+        driver: Driver = driver_class(url, connect_timeout, deadline)
         return driver
+
     raise ConfigError(
         "this URL names no database that is supported, and is not shown because it may contain a "
         "password: use sqlite:///path, postgresql://host/database or mariadb://host/database"

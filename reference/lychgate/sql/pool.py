@@ -45,9 +45,12 @@ _FORK_WAIT_S = 60.0
 
 def translated(driver: Driver, error: Exception, step: str, definite: bool) -> Exception:
     """Return our error for one of the client library. Return any other error unchanged."""
-    failure = None if isinstance(error, LychgateError) else driver.failure(error)
+    if isinstance(error, LychgateError):
+        return error
+    failure = driver.failure(error)
     if failure is None:
         return error
+
     if failure.refused:
         return Refused(f"the database cannot store this ({failure.text}): {failure.remedy}")
     if failure.schema:
@@ -112,35 +115,38 @@ class Pool:
         self._is_embedded = driver.dialect.is_embedded
         self._closed = False
         self._start()
+
         if self._is_embedded and isinstance(threads, OsThreads):  # Simulated threads never fork.
-            watch(self)
+            watch(self)  # This closes our connections to SQLite before each fork.
 
     def _start(self) -> None:
         """Begin without connections, in a new pool or in a forked child."""
+        # A child must not use SQLite if it has inherited an open connection to the same file.
         self._has_inherited = is_inherited(self.driver.shown)
+
         self._free = self._threads.condition()  # This lock guards the following fields.
-        self._lanes = {
-            lane: _Connections(1 if lane is Lane.WRITER else self._size) for lane in Lane
-        }
+        lanes = {lane: _Connections(self._size) for lane in Lane}
+        lanes[Lane.WRITER].size = 1  # SQLite lets only one connection write at a time.
+        self._lanes = lanes
         self._borrowers: list[_Borrower] = []
-        self._resting = False
-        self._born = self._pid()
+        self._is_forking = False
+        self._owner_pid = self._pid()
 
     def _notice_fork(self) -> None:
         """Start anew after a fork. Keep the parent's connections, so no finalizer closes them."""
-        if self._pid() != self._born:
+        if self._pid() != self._owner_pid:
             _ABANDONED.append(self._lanes)
             self._start()
 
     def has_inherited(self, database: str) -> bool:
-        was_open = self._has_inherited or (self._pid() != self._born and self.open_count > 0)
+        was_open = self._has_inherited or (self._pid() != self._owner_pid and self.open_count > 0)
         return was_open and database == self.driver.shown
 
     def rest(self) -> None:
         """Before a fork, wait for the transactions that are under way, and close everything."""
         self._notice_fork()
         with self._free:
-            self._resting = True
+            self._is_forking = True  # No transaction begins until `go_on`.
             lanes = self._lanes.values()
             self._free.wait_for(lambda: not any(lane.in_use for lane in lanes), _FORK_WAIT_S)
         self.close_idle()
@@ -148,7 +154,7 @@ class Pool:
     def go_on(self) -> None:
         """After the fork, let the parent open connections again."""
         with self._free:
-            self._resting = False
+            self._is_forking = False
             self._free.notify_all()
 
     def check_open(self) -> None:
@@ -168,25 +174,29 @@ class Pool:
         lane: Lane = Lane.MAIN,
         single: bool = False,
     ) -> R:
-        """Run `work` in one transaction. Raises SqlError, SchemaError, Refused and ClosedError.
+        """Run `work` in one transaction, and repeat it after a conflict or a broken connection.
 
+        `step` names the call in errors, and `lane` chooses the connections that it may use.
         `single` says that `work` sends one statement, which a server then commits by itself.
+        Raises SqlError, SchemaError, Refused and ClosedError.
         """
-        if self._is_embedded:
-            lane, single = Lane.WRITER if write else lane, False
+        if self._is_embedded:  # On SQLite we always send BEGIN, and writers share one connection.
+            single = False
+            if write:
+                lane = Lane.WRITER
 
         def transaction() -> R:
             self._notice_fork()
-            for left in reversed(range(_TRIES)):
+            for tries_left in reversed(range(_TRIES)):
                 try:
                     return self._once(step, work, write, self._lanes[lane], single)
                 except _Unfinished as unfinished:
-                    if left == 0:
+                    if tries_left == 0:
                         cause = unfinished.cause
-                        raise translated(self.driver, cause, step, True) from cause
+                        raise translated(self.driver, cause, step, definite=True) from cause
             raise AssertionError("the last try gives a result or raises")
 
-        result: R = self.intercept(step, transaction)
+        result: R = self.intercept(step, transaction)  # Except in tests, this just calls it.
         return result
 
     def _once(
@@ -206,11 +216,14 @@ class Pool:
         is_reused = connection is not None
         is_sound = may_commit = False
         try:
+            # If the server has ended one idle session, it has probably ended all of them.
             if connection is not None and connection.has_hung_up():
                 self.close_idle()
-                _end(connection)
-                connection, is_reused = None, False
+                _close_quietly(connection)
+                connection = None
+                is_reused = False
             connection = connection or self._connect_or_borrow(lane)
+
             if single:
                 may_commit = write
                 result = work(connection)
@@ -223,15 +236,17 @@ class Pool:
             return result
         except Exception as error:
             failure = self.driver.failure(error)
-            if failure is not None and failure.lost:
+            if failure is not None and failure.lost:  # Only a new connection can help.
                 self.close_idle()
+                # An old connection may have broken while it was idle, so a new one is worth a try.
                 if is_reused and not may_commit and not failure.timed_out:
                     raise _Unfinished(error) from error
             elif connection is not None:
                 is_sound = self._rolled_back(connection)
                 if single and failure is not None:
                     may_commit = False  # The server has rejected the statement.
-            if failure is not None and failure.again:
+
+            if failure is not None and failure.again:  # A conflict has caused a rollback.
                 raise _Unfinished(error) from error
             raise translated(self.driver, error, step, not may_commit) from error
         finally:
@@ -244,15 +259,19 @@ class Pool:
         except Exception:
             # A put with a key could keep the last connection for as long as it waits.
             may_borrow = not self._is_embedded and lane is not self._lanes[Lane.KEYS]
-            if may_borrow and (connection := self._borrow()):
-                return connection
+            if may_borrow:
+                connection = self._borrow()
+                if connection is not None:
+                    return connection
             raise
 
     def _borrow(self) -> Connection | None:
         """Wait for a connection of any lane. Return None if none becomes free in time."""
-        me, lanes = _Borrower(), self._lanes.values()
+        me = _Borrower()
+        lanes = self._lanes.values()
 
         def is_over() -> bool:
+            # Each borrower counts as `in_use` too, although it has no connection to pass on.
             has_lender = sum(lane.in_use for lane in lanes) > len(self._borrowers)
             return me.connection is not None or self._closed or not has_lender
 
@@ -260,6 +279,8 @@ class Pool:
             for lane in lanes:
                 if lane.idle:
                     return lane.idle.pop()
+
+            # `_give` takes the first borrower off this list, and sets its `connection`.
             self._borrowers.append(me)
             try:
                 self._free.notify_all()  # The other borrowers may have been waiting for us.
@@ -277,11 +298,14 @@ class Pool:
         return True
 
     def _take(self, step: str, lane: _Connections) -> Connection | None:
-        """Wait for a place in the lane. Return an idle connection, if the lane has one."""
+        """Wait for a place in the lane, in the order of arrival. The caller must `_give` it back.
+
+        Return an idle connection, or None if the caller must open one.
+        """
         me = object()
 
         def is_ready() -> bool:
-            has_room = lane.in_use < lane.size and not self._resting
+            has_room = lane.in_use < lane.size and not self._is_forking
             return self._closed or (has_room and lane.waiters[0] is me)
 
         with self._free:
@@ -292,29 +316,34 @@ class Pool:
                 lane.waiters.remove(me)
                 if lane.waiters and lane.size > 1:  # There may be room for the next one too.
                     self._free.notify_all()
+
             self.check_open()
             if self._has_inherited:
                 what = "a connection to SQLite was open when this process was forked"
                 remedy = "use the queue only after the fork (uWSGI: --lazy-apps)"
-                raise SqlError(step, "fork", what, remedy, True)
+                raise SqlError(step, "fork", what, remedy, definite=True)
             if not is_in_time:
                 what = f"all {lane.size} connections were in use for {self.driver.deadline:g} s"
                 remedy = "end the transaction that blocks them, or raise pool_size"
-                raise SqlError(step, "pool", what, remedy, True)
+                raise SqlError(step, "pool", what, remedy, definite=True)
+
             lane.in_use += 1
             return lane.idle.pop() if lane.idle else None
 
     def _give(self, lane: _Connections, connection: Connection | None, is_sound: bool) -> None:
         """Free a place in the lane. Pass a sound connection on or keep it, and close any other."""
         if connection is not None and not is_sound:
-            _end(connection)
+            _close_quietly(connection)
+
         with self._free:
             lane.in_use -= 1
-            if connection is not None and is_sound and self._borrowers:
-                self._borrowers.pop(0).connection = connection
-            elif connection is not None and is_sound:
-                lane.idle.append(connection)
+            if connection is not None and is_sound:
+                if self._borrowers:  # These callers wait because they could not connect.
+                    self._borrowers.pop(0).connection = connection
+                else:
+                    lane.idle.append(connection)
             self._free.notify_all()
+
         if self._closed:
             self.close_idle()
 
@@ -324,7 +353,7 @@ class Pool:
             for lane in self._lanes.values():
                 lane.idle.clear()
         for connection in idle:
-            _end(connection)
+            _close_quietly(connection)
 
     def close(self) -> None:
         """Close the idle connections now, and the others when their calls end. This never waits."""
@@ -343,7 +372,7 @@ _ABANDONED: list[object] = []
 """A forked child keeps its parent's connections here, so that the collector never closes them."""
 
 
-def _end(connection: Connection) -> None:
+def _close_quietly(connection: Connection) -> None:
     try:
         connection.close()
     except Exception:  # We will never use the connection again, so the error does not matter.

@@ -65,16 +65,19 @@ class Clocks(NamedTuple):
     after: float
 
     def due_at(self, publish_at: float | None) -> float | None:
-        """Return a due time of the caller's clock by the database's, which alone decides (U11).
-
-        The clocks differ only by what the wait for the response cannot explain. We ignore up to a
-        second of that, unless it would delay a task that is already due by the caller's clock.
-        """
+        """Convert a due time from the caller's clock to the database's, which alone decides."""
         if publish_at is None:
             return None
-        lead = self.database - min(max(self.database, self.before), self.after)
-        if abs(lead) > 1 or self.database <= publish_at <= self.before:
-            return publish_at + lead
+
+        # If the clocks agree, the database's time lies between the caller's readings `before` and
+        # `after`. Only its distance from that interval is certainly a difference between them.
+        nearest = min(max(self.database, self.before), self.after)
+        database_lead = self.database - nearest
+
+        # We ignore up to a second, unless that would delay a task which the caller takes for due.
+        is_due_only_for_caller = self.database <= publish_at <= self.before
+        if abs(database_lead) > 1 or is_due_only_for_caller:
+            return publish_at + database_lead
         return publish_at
 
 
@@ -139,10 +142,14 @@ class StandInId(str):
 
 def id_of_row(key: str) -> str:
     """Return the id of a row as callers see it. It is valid, whoever has written the row."""
+    task_id = shown(key)
     with suppress(Refused):
-        if stored_id(task_id := shown(key)) == key:
+        if stored_id(task_id) == key:
             return task_id
-    stand_in = StandInId(f"invalid-{hashlib.sha256(ascii(key).encode()).hexdigest()[:32]}")
+
+    # We would not have written this id. A stand-in remembers it, so that we can find the row again.
+    digest = hashlib.sha256(ascii(key).encode()).hexdigest()
+    stand_in = StandInId(f"invalid-{digest[:32]}")
     stand_in.key = key
     return stand_in
 
@@ -181,16 +188,17 @@ def new_row(codec: Codec, task: NewTask) -> NewRow:
 def dead_row(
     codec: Codec, key: str, context: object, exception: object, task_class: str, attempts: int
 ) -> DeadRow:
-    """Return the row that `add_dead_task` stores. Raises Refused."""
+    """Return the row of a dead task whose stored id is `key`, with escaped texts. Raises Refused."""
     failure, message = describe_error(exception)
-    name, data = encoded(codec, context)
+    payload = encoded(codec, context)
     if check_count("attempts", attempts) > _INT_MAX:
         raise Refused(f"attempts must be at most {_INT_MAX}")
+
     return DeadRow(
         id=key,
         task_class=stored(str(task_class)),
-        data=data,
-        codec=name,
+        data=payload.data,
+        codec=payload.codec,
         attempts=attempts,
         failure_class=stored(failure),
         failure_message=stored(message[:ERROR_TEXT_MAX]),
@@ -200,25 +208,37 @@ def dead_row(
 
 
 def value_or_dead_row(codec: Codec, row: TaskRow, max_claims: int) -> object:
-    """Return a row's value, or its `DeadRow` if `pending_tasks` must not return it (Q7, U7)."""
+    """Return the value of a claimed row, or a `DeadRow` if its task must be given up.
+
+    That is so if `max_claims` workers have died with the task, or if it cannot be decoded.
+    """
     if row.interruptions >= max_claims:
         # Decoding may be what kills the workers, so only short JSON is read for the task's name.
         value = decode_value(JSON, row.codec, row.data[:_HARMLESS_JSON_BYTES])
         kind = "lychgate.WorkerDied"
         message = f"{row.interruptions} workers in a row vanished while they had this task"
-    elif isinstance(value := decode_value(codec, row.codec, row.data), Undecodable):
+    else:
+        value = decode_value(codec, row.codec, row.data)
+        if not isinstance(value, Undecodable):
+            return value
         kind = "lychgate.Unloadable"
         message = f"the payload cannot be decoded, because it is not valid {row.codec}"
-    else:
-        return value
-    name = value.get("task") if isinstance(value, dict) else None
-    attempts = value.get("attempts") if isinstance(value, dict) else None
+
+    # A value that a queue has stored tells the task's name and runs. Others may have any shape.
+    fields = value if isinstance(value, dict) else {}
+    name = fields.get("task")
+    if not isinstance(name, str):
+        name = ""
+    attempts = fields.get("attempts")
+    if type(attempts) is not int or not 0 <= attempts <= _INT_MAX:
+        attempts = 0
+
     return DeadRow(
         id=row.id,
-        task_class=stored(name) if isinstance(name, str) else "",
+        task_class=stored(name),
         data=row.data,
         codec=row.codec,
-        attempts=attempts if type(attempts) is int and 0 <= attempts <= _INT_MAX else 0,
+        attempts=attempts,
         failure_class=kind,
         failure_message=stored(message),
         enqueued_at=enqueued_at(value),
@@ -226,13 +246,16 @@ def value_or_dead_row(codec: Codec, row: TaskRow, max_claims: int) -> object:
 
 
 def dead_task(codec: Codec, row: Row) -> DeadTask:
-    """Return the dead task in a row of `Statements.dead`."""
-    key, kind, attempts, data, name, failure, message, failed_at, enqueued, traceback = row
+    """Return the dead task in a row with `DEAD_COLUMNS`, and unescape its texts.
+
+    SQLite lets another program store any type in any column, so we trust none of them.
+    """
+    key, name, attempts, data, codec_name, failure, message, failed_at, enqueued, traceback = row
     return DeadTask(
         task_id=id_of_row(key),
-        task_class=shown(kind),
+        task_class=shown(name),
         attempts=attempts if isinstance(attempts, int) else 0,
-        context=decode_value(codec, as_text(name), as_bytes(data)),
+        context=decode_value(codec, as_text(codec_name), as_bytes(data)),
         error_class=public_name(shown(failure)),
         error_message=shown(message),
         failed_at=as_number(failed_at) or 0.0,

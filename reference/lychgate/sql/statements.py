@@ -95,10 +95,16 @@ class Statements:
     def with_due_times(
         self, db: Connection, rows: Sequence[NewRow], now: Callable[[], float]
     ) -> Sequence[NewRow]:
-        """Return the rows with their `due_at`. `now` is the clock that has made `publish_at`."""
+        """Give each row its `due_at`, which is its `publish_at` by the database's clock.
+
+        `now` is the clock that has made `publish_at`.
+        """
         if all(row.publish_at is None for row in rows):
             return rows
-        clocks = Clocks(now(), float(db.rows(self.time)[0][0]), now())
+
+        before = now()
+        [(database_time,)] = db.rows(self.time)
+        clocks = Clocks(before, float(database_time), after=now())
         return [row._replace(due_at=clocks.due_at(row.publish_at)) for row in rows]
 
     def insertion(self, row: NewRow) -> list[str]:
@@ -111,20 +117,27 @@ class Statements:
             return [self._in_dialect(_INSERT + "{unless_id}")]
         if self._dialect.returning:
             return [self._in_dialect(_INSERT + "{unless_key} RETURNING id")]
+
+        # MariaDB needs a second statement. Its unique column `key_or_id` has an 'a' before a key.
         waiting = "SELECT id FROM lychgate_tasks WHERE key_or_id = CONCAT('a', :key) FOR UPDATE"
         return [self._in_dialect(_INSERT + "{unless_key}"), waiting]
 
     def put(self, db: Connection, rows: Sequence[NewRow]) -> list[str]:
         """Add tasks. For each, return its id, or that of the waiting task that has its key."""
+        # Without keys we need no results, so one request can carry many rows.
         if all(row.key is None for row in rows):
             for request in _requests(rows):
                 db.change_each(self._in_dialect(_INSERT + "{unless_id}"), request)
             return [row.id for row in rows]
+
         ids = []
         for row in rows:
             for statement in self.insertion(row):
                 found = db.rows(statement, row._asdict())
-            ids.append(row.id if row.key is None else found[0][0])
+            if row.key is None:
+                ids.append(row.id)
+            else:
+                ids.append(found[0][0])  # The last statement gives the id that has the key.
         return ids
 
     def replace_unclaimed(self, db: Connection, row: NewRow) -> bool:
@@ -187,7 +200,10 @@ class Statements:
     def delete_and_claim(
         self, db: Connection, fence: Fence, slot: int
     ) -> tuple[bool, list[TaskRow]]:
-        """Do `delete` and, if it succeeds, `claim`, in one statement. Only PostgreSQL can."""
+        """Do `delete` and, if it succeeds, `claim`, in one statement. Only PostgreSQL can.
+
+        Return whether the task was deleted, and a list with the next claim if there is one.
+        """
         rows = db.rows(self._in_dialect(_DELETE_AND_CLAIM), {**fence._asdict(), "slot": slot})
         # No row means that nothing was deleted, and a NULL id that nothing was claimed.
         return bool(rows), [task_row(row) for row in rows if row[0] is not None]
@@ -201,7 +217,10 @@ class Statements:
     def _replace(
         self, db: Connection, fence: Fence, payload: Payload, changes: str, **values: object
     ) -> bool:
-        """Update a claimed task. Return False if the claim that `fence` names has ended."""
+        """Replace the payload of a claimed task. Return False if the claim `fence` has ended.
+
+        `changes` has further assignments for the SET clause, and `values` has their parameters.
+        """
         update = f"UPDATE lychgate_tasks SET codec = :codec, serialized_task = :data, {changes}"
         values = {**values, **fence._asdict(), **payload._asdict()}
         return db.change(self._in_dialect(f"{update} WHERE {_FENCE}"), values) == 1
@@ -211,9 +230,14 @@ class Statements:
         values = {"id": task_id}
         owner = self._in_dialect("SELECT owner_id FROM lychgate_tasks WHERE id = :id{lock}")
         found = db.rows(owner, values)
-        if found == [(None,)]:
-            db.change("DELETE FROM lychgate_tasks WHERE id = :id", values)
-        return found in ([], [(None,)])
+        if not found:
+            return True
+
+        [(owner_id,)] = found
+        if owner_id is not None:
+            return False
+        db.change("DELETE FROM lychgate_tasks WHERE id = :id", values)
+        return True
 
     # The following methods keep track of the workers.
 
@@ -227,11 +251,15 @@ class Statements:
     def sweep(self, db: Connection, stale: float, patience: float) -> int:
         """Mark the overdue claims, and interrupt those marked for `patience` seconds.
 
-        After an outage every claim is overdue, and the delay lets living workers report back.
-        Return the number of interrupted claims.
+        A claim is overdue after `stale` seconds without a sign of life. After an outage that is
+        true of all, and the delay lets living workers report back. Return the number of
+        interrupted claims.
         """
+        # Each row has the id of a task and the age of its mark, or None if it has no mark.
         overdue = db.rows(self._in_dialect(_OVERDUE + "{skip}"), {"stale": stale})
-        self._set(db, "overdue_since = {now}", [task for task, age in overdue if age is None])
+        unmarked = [task for task, age in overdue if age is None]
+        self._set(db, "overdue_since = {now}", unmarked)
+
         dead = [task for task, age in overdue if age is not None and age >= patience]
         self._set(db, f"{_UNCLAIMED}, interruptions = interruptions + 1", dead)
         return len(dead)
@@ -246,7 +274,10 @@ class Statements:
         return db.change(forget, {"owner": owner, "stale": stale})
 
     def leave(self, db: Connection, owner: str, interruptions: int) -> int:
-        """Delete a worker, and end its claims. Return their number."""
+        """Delete a worker, end its claims, and return their number.
+
+        `interruptions` is 1 if that counts as a crash for each of these tasks, and otherwise 0.
+        """
         values = {"owner": owner, "count": interruptions}
         db.change("DELETE FROM lychgate_workers WHERE id = :owner", values)
         changes = f"{_UNCLAIMED}, interruptions = interruptions + :count"
@@ -254,8 +285,9 @@ class Statements:
         return db.change(self._in_dialect(end), values)
 
     def _set(self, db: Connection, changes: str, ids: Sequence[str], **values: object) -> None:
-        for names, listed in _lists(ids):
-            update = f"UPDATE lychgate_tasks SET {changes} WHERE id IN ({names})"
+        """Apply `changes`, a SET clause with the parameters `values`, to these tasks."""
+        for placeholders, listed in _in_lists(ids):
+            update = f"UPDATE lychgate_tasks SET {changes} WHERE id IN ({placeholders})"
             db.change(self._in_dialect(update), {**values, **listed})
 
     # The following methods count tasks.
@@ -269,9 +301,10 @@ class Statements:
         return min(int(db.rows(self._in_dialect(count), {"limit": limit})[0][0]), limit)
 
     def depth(self, db: Connection, lease: float) -> Row:
-        """Count the tasks. One whose claim is overdue has waited since its worker fell silent.
+        """Return the number of tasks, of those due or claimed, and the longest wait in seconds.
 
-        `lease` is for a worker that has never sent a heartbeat, and so has not told its own.
+        A task whose claim is overdue has waited since its worker was last `seen`. `lease` is for a
+        worker that has never sent a heartbeat, and so has not told its own.
         """
         count = """
         SELECT count(*), count(CASE WHEN owner_id IS NOT NULL OR due_at <= {now} THEN 1 END),
@@ -298,21 +331,25 @@ class Statements:
         db.change(self._in_dialect(insert), row._asdict())
 
     def dead(self, db: Connection, limit: int | None, offset: int) -> list[Row]:
-        """Return a page of the dead tasks, oldest first.
-
-        Each query resumes after the last row number, which is column 0 and is not returned.
-        """
-        unlimited = 2**62
+        """Return a page of the dead tasks, oldest first. Each query reads at most `MANY` rows."""
+        unlimited = 2**62  # Every engine takes this number, and no table has so many rows.
         page = f"SELECT id, {DEAD_COLUMNS} FROM lychgate_dead_tasks WHERE id > :last ORDER BY id"
+
         found: list[Row] = []
-        last, skip, left = -unlimited, min(offset, unlimited), unlimited if limit is None else limit
-        while left > 0:
-            values = {"last": last, "n": min(left, MANY), "skip": skip}
+        last_number = -unlimited
+        skip = min(offset, unlimited)
+        remaining = unlimited if limit is None else limit
+        while remaining > 0:
+            values = {"last": last_number, "n": min(remaining, MANY), "skip": skip}
             rows = db.rows(f"{page} LIMIT :n OFFSET :skip", values)
-            found += [row[1:] for row in rows]
+            found += [row[1:] for row in rows]  # The first column is the row's number.
             if len(rows) < MANY:
                 break
-            last, skip, left = rows[-1][0], 0, left - MANY
+
+            # The next query resumes after this row, so it needs no offset.
+            last_number = rows[-1][0]
+            skip = 0
+            remaining -= MANY
         return found
 
     def newest_dead(self, db: Connection, task_id: str) -> list[Row]:
@@ -323,8 +360,8 @@ class Statements:
         """Delete every record of these ids. Return the ids that had one."""
         self.lock_dead(db)
         found: set[str] = set()
-        for names, listed in _lists(sorted(set(task_ids), key=as_text)):
-            records = f"lychgate_dead_tasks WHERE task_id IN ({names})"
+        for placeholders, listed in _in_lists(sorted(set(task_ids), key=as_text)):
+            records = f"lychgate_dead_tasks WHERE task_id IN ({placeholders})"
             rows = db.rows(self._in_dialect(f"SELECT task_id FROM {records}{{lock}}"), listed)
             found.update(task_id for (task_id,) in rows)
             db.change(f"DELETE FROM {records}", listed)
@@ -337,11 +374,11 @@ class Statements:
         """
         old = "SELECT id FROM lychgate_dead_tasks WHERE failed_at <= {now} - :period"
         rows = db.rows(self._in_dialect(f"{old} LIMIT {EXPIRED_MAX}{{skip}}"), {"period": period})
-        for names, listed in _lists([number for (number,) in rows]):
-            db.change(f"DELETE FROM lychgate_dead_tasks WHERE id IN ({names})", listed)
-        ((age,),) = db.rows(
-            self._in_dialect("SELECT {now} - MIN(failed_at) FROM lychgate_dead_tasks")
-        )
+        for placeholders, listed in _in_lists([number for (number,) in rows]):
+            db.change(f"DELETE FROM lychgate_dead_tasks WHERE id IN ({placeholders})", listed)
+
+        oldest = "SELECT {now} - MIN(failed_at) FROM lychgate_dead_tasks"
+        [(age,)] = db.rows(self._in_dialect(oldest))
         return len(rows), None if age is None else float(age)
 
 
@@ -352,13 +389,14 @@ def _requests(rows: Sequence[NewRow]) -> Iterator[list[Values]]:
     for row in rows:
         if len(request) == MANY or size >= REQUEST_BYTES:
             yield request
-            request, size = [], 0
+            request = []
+            size = 0
         request.append(row._asdict())
         size += len(row.data)
     yield request
 
 
-def _lists(items: Sequence[object]) -> Iterator[tuple[str, Values]]:
+def _in_lists(items: Sequence[object]) -> Iterator[tuple[str, Values]]:
     """Split items into IN lists. Yield the placeholders and the values of each."""
     for start in range(0, len(items), MANY):
         values = {f"v{number}": item for number, item in enumerate(items[start : start + MANY])}
