@@ -54,7 +54,9 @@ class StorageError(LychgateError, OSError):
         remedy = _REMEDIES.get(code, "fix the cause and call again")
         self._reason = cause.strerror or str(cause)
         where = f" at {path!r}" if path else ""
-        super().__init__(code, f"{action} failed{where} ({self._reason}): {what}; {remedy}", path)
+        message = f"{action} failed{where} ({self._reason}): {what}; {remedy}"
+
+        super().__init__(code, message, path)
         self.action = action
         self.definite = definite
 

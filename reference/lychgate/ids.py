@@ -45,7 +45,8 @@ class TaskIds:
     def observe_all(self, keys: Collection[bytes]) -> None:
         """Note the ids of an adopted log. Ours begin with their clock value, so they sort by it."""
         for key in sorted(keys, reverse=True):
-            if _FORM.fullmatch(task_id := key.decode("latin-1")):
+            task_id = key.decode("latin-1")
+            if _FORM.fullmatch(task_id):
                 self.observe(task_id)
                 return
 

@@ -31,14 +31,21 @@ class Escaping(logging.Filter):
     """Escapes the arguments of a record and the messages in its traceback."""
 
     def filter(self, record: logging.LogRecord) -> bool:
+        """Escape control characters, so that no id or error can forge a line. Drop no record."""
         if isinstance(record.args, tuple):
-            record.args = tuple(
-                escaped(str(argument)) if isinstance(argument, (str, BaseException)) else argument
-                for argument in record.args
-            )
-        if record.exc_info and record.exc_info[1] is not None:
-            record.exc_text = _traceback(record.exc_info[1])  # Handlers print this unchanged.
+            record.args = tuple(map(_escaped_argument, record.args))
+
+        if record.exc_info:
+            error = record.exc_info[1]
+            if error is not None:
+                record.exc_text = _traceback(error)  # Handlers print this unchanged.
         return True
+
+
+def _escaped_argument(argument: object) -> object:
+    if isinstance(argument, (str, BaseException)):
+        return escaped(str(argument))
+    return argument  # A number must stay one, for a format such as %g.
 
 
 def _traceback(error: BaseException) -> str:
@@ -49,9 +56,10 @@ def _traceback(error: BaseException) -> str:
         lines = traceback.format_tb(error.__traceback__)
         lines.append(f"{type(error).__qualname__} (Python cannot format this error)")
 
+    # Only the line breaks inside messages are escaped. A long message may contain a shorter one.
     text = "".join(lines).rstrip("\n")
-    for said in sorted(_messages(error), key=len, reverse=True):
-        text = text.replace(said, escaped(said))
+    for message in sorted(_messages(error), key=len, reverse=True):
+        text = text.replace(message, escaped(message))
     return "\n".join(escaped(line) for line in text.split("\n"))
 
 

@@ -22,7 +22,8 @@ from lychgate.threads import OsThreads, Threads
 R = TypeVar("R")
 
 _THREADS_MAX = 32
-_PAUSE_S, _PAUSE_EVERY_S = 0.0001, 0.005
+_PAUSE_S = 0.0001
+_PAUSE_EVERY_S = 0.005
 _LONG_CALL_PAUSE_EVERY_S = 0.02
 
 _calls: WeakValueDictionary[int, set[Future[Any]]] = WeakValueDictionary()
@@ -41,7 +42,10 @@ class LoopThreads(Threads, Protocol):
 
 class OsLoopThreads(OsThreads):
     def call(self, function: Callable[[], R]) -> asyncio.Future[R]:
+        """Begin a short call in our pool, with a copy of the caller's context variables."""
         begun = _pool(os.getpid()).submit(copy_context().run, function)
+
+        # A busy loop would starve the threads. So while it has calls, one timer makes it pause.
         loop = asyncio.get_running_loop()
         calls = _calls.setdefault(id(loop), set())
         if not calls:
@@ -50,6 +54,7 @@ class OsLoopThreads(OsThreads):
         return asyncio.wrap_future(begun)  # Cancelling this does not end a call that has begun.
 
     def call_for_long(self, function: Callable[[], R]) -> asyncio.Future[R]:
+        """Begin a call that may last for ever, in a thread that does not keep the process alive."""
         ended: Future[R] = Future()
 
         def main() -> None:
@@ -59,7 +64,7 @@ class OsLoopThreads(OsThreads):
                 ended.set_exception(error)
 
         self.start(main, "run")
-        _yield_to_threads({ended}, _LONG_CALL_PAUSE_EVERY_S)
+        _yield_to_threads({ended}, _LONG_CALL_PAUSE_EVERY_S)  # A busy loop would starve the thread.
         return asyncio.wrap_future(ended)
 
 
@@ -70,7 +75,8 @@ def _yield_to_threads(calls: set[Future[Any]], interval: float) -> None:
     Each release also restarts the time after which that thread could demand the lock.
     """
     while calls:  # We stop at the first call that is under way, because there may be thousands.
-        if not (call := calls.pop()).done():
+        call = calls.pop()
+        if not call.done():
             calls.add(call)
             time.sleep(_PAUSE_S)
             asyncio.get_running_loop().call_later(interval, _yield_to_threads, calls, interval)

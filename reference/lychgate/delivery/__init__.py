@@ -4,6 +4,8 @@
     segments.py    has the files of that log
     compaction.py  copies the live items into a new generation of files
     recovery.py    reads and checks a directory, and repairs what a crash has left
+    foreign.py     rejects a directory of another program or version
+    results.py and errors.py say what the calls return and raise
     state.py, format.py and limits.py hold the items in memory, their bytes, and their arithmetic
 
 Specification: spec/delivery/Delivery.tla. The comments in CamelCase name its actions.

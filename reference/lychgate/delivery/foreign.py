@@ -24,11 +24,16 @@ def reject_foreign(fs: Fs, directory: str) -> None:
         return
     if marker is not None:
         raise DeliveryForeign(f"{directory}/{FORMAT}", 0, "it is not the marker of this version")
+
+    # Without the marker, our own queue can have only a manifest, which it writes first.
     for name in names:
         if re.fullmatch(TASK_FILE, name):
             raise DeliveryForeign(f"{directory}/{name}", 0, "it belongs to a task store (Disk)")
         if name != MANIFEST and re.fullmatch(DELIVERY_FILE, name):
             raise DeliveryForeign(f"{directory}/{FORMAT}", 0, f"it is missing, and there is {name}")
+
     manifest = read_small_file(fs, f"{directory}/{MANIFEST}", MANIFEST_BYTES)
-    if manifest is not None and isinstance(what := parse_manifest(manifest), str):
-        raise DeliveryForeign(f"{directory}/{MANIFEST}", 0, what)
+    if manifest is not None:
+        parsed = parse_manifest(manifest)
+        if isinstance(parsed, str):  # This text says what is wrong.
+            raise DeliveryForeign(f"{directory}/{MANIFEST}", 0, parsed)

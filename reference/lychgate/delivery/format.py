@@ -37,6 +37,7 @@ _CLAIM = struct.Struct("<IQQ")
 _RETRY = struct.Struct("<QQ")
 _MANIFEST = struct.Struct("<4sB3xQQQQI4s")
 _CRC_AT = 28
+_MANIFEST_CRC_AT = 40
 
 HEADER_BYTES = _HEADER.size
 OVERHEAD_BYTES = _HEADER.size + _FOOTER.size
@@ -107,12 +108,22 @@ class Bad(NamedTuple):
 
 
 class ItemBody(NamedTuple):
+    """All that is known of an item. The times are the end and length of its lease or delay."""
+
     state: State
     attempts: int
     until_ms: int
     length_ms: int
     reason: bytes
     payload: bytes
+
+
+class ClaimBody(NamedTuple):
+    """The number of an item's claim, and the end and the length of its lease."""
+
+    attempt: int
+    until_ms: int
+    length_ms: int
 
 
 def _crc(place: Place, header: bytes, body: bytes) -> int:
@@ -122,33 +133,45 @@ def _crc(place: Place, header: bytes, body: bytes) -> int:
 
 def encode(kind: Kind, sequence: int, event: int, body: bytes, place: Place) -> bytes:
     """Return the bytes of a record that is to be written at `place`."""
+    # The checksum is the last field of the header, and covers the fields before it.
     header = _HEADER.pack(MAGIC, VERSION, kind, 0, sequence, event, len(body), 0)[:_CRC_AT]
     crc = _crc(place, header, body)
-    data = b"".join((header, crc.to_bytes(4, "little"), body, _FOOTER.pack(FOOTER_MAGIC, crc)))
+    footer = _FOOTER.pack(FOOTER_MAGIC, crc)
+
+    data = b"".join((header, crc.to_bytes(4, "little"), body, footer))
     assert len(data) == OVERHEAD_BYTES + len(body), "sizes are what admission counted"
     return data
 
 
 def decode(data: bytes, at: int, place: Place) -> Record | Bad:
-    """Return the record that begins at index `at` of `data`, and at `place` on the disk."""
-    offset, end = place.offset, at + HEADER_BYTES
-    if len(data) < end:
+    """Return the record that begins at index `at` of `data`, or say why there is none.
+
+    A record is a header, a body and a footer. Its checksum also covers its `place` on the disk.
+    """
+    offset = place.offset
+    body_at = at + HEADER_BYTES
+    if len(data) < body_at:
         return Bad(offset, f"{len(data) - at} bytes where a header has {HEADER_BYTES}")
-    magic, version, kind, zero, sequence, event, length, crc = _HEADER.unpack_from(data, at)
+
+    magic, version, kind, padding, sequence, event, length, crc = _HEADER.unpack_from(data, at)
     if magic != MAGIC:
-        return Bad(offset, "zeros" if not any(data[at:end]) else "no record begins here")
-    if version not in (0, VERSION):
-        return Bad(offset, f"a record of version {version}; this engine knows {VERSION}", True)
-    end += length
-    if len(data) < end + _FOOTER.size:
+        return Bad(offset, "no record begins here" if any(data[at:body_at]) else "zeros")
+    if version not in (0, VERSION):  # A torn write may leave a zero, which is no other version.
+        what = f"a record of version {version}; this engine knows {VERSION}"
+        return Bad(offset, what, foreign=True)
+
+    footer_at = body_at + length
+    if len(data) < footer_at + _FOOTER.size:
         return Bad(offset, "the record goes on beyond the end of the file")
-    if _FOOTER.unpack_from(data, end) != (FOOTER_MAGIC, crc):
+    if _FOOTER.unpack_from(data, footer_at) != (FOOTER_MAGIC, crc):
         return Bad(offset, "the commit footer is not there")
-    body = data[at + HEADER_BYTES : end]
-    if zero or version != VERSION or crc != _crc(place, data[at : at + _CRC_AT], body):
+
+    body = data[body_at:footer_at]
+    if padding or version != VERSION or crc != _crc(place, data[at : at + _CRC_AT], body):
         return Bad(offset, "the checksum is wrong for these bytes at this place")
     if kind not in _KINDS:
-        return Bad(offset, f"a record of type {kind}, which this engine does not know", True, True)
+        what = f"a record of type {kind}, which this engine does not know"
+        return Bad(offset, what, foreign=True, sealed=True)
     return Record(_KINDS[kind], sequence, event, body, place, OVERHEAD_BYTES + length)
 
 
@@ -174,7 +197,7 @@ def later(data: bytes, after: int, generation: int, segment: int) -> int | None:
     at = data.find(MAGIC, after + 1)
     while at >= 0:
         found = decode(data, at, Place(generation, segment, at))
-        if isinstance(found, Record) or found.sealed:
+        if isinstance(found, Record) or found.sealed:  # A right checksum counts, whatever the type.
             return at
         at = data.find(MAGIC, at + 1)
     return None
@@ -193,11 +216,15 @@ def parse_item(body: bytes) -> ItemBody | None:
     """Return the item in the body of a record, or None if the body is invalid."""
     if len(body) < _ITEM.size:
         return None
-    state, zero, length, attempts, until, span = _ITEM.unpack_from(body)
-    if state not in _STATES or zero or _ITEM.size + length > len(body):
+
+    # The fields of fixed size are followed by the reason of a quarantine, and then by the payload.
+    state, padding, reason_bytes, attempts, until_ms, length_ms = _ITEM.unpack_from(body)
+    payload_at = _ITEM.size + reason_bytes
+    if state not in _STATES or padding or payload_at > len(body):
         return None
-    at = _ITEM.size + length
-    return ItemBody(_STATES[state], attempts, until, span, body[_ITEM.size : at], body[at:])
+
+    reason = body[_ITEM.size : payload_at]
+    return ItemBody(_STATES[state], attempts, until_ms, length_ms, reason, body[payload_at:])
 
 
 _STATES = {int(state): state for state in State}
@@ -207,12 +234,11 @@ def claim_body(attempt: int, until_ms: int, length_ms: int) -> bytes:
     return _CLAIM.pack(attempt, until_ms, length_ms)
 
 
-def parse_claim(body: bytes) -> tuple[int, int, int] | None:
-    """Return the attempt, the end and the length of a lease, or None if the body is invalid."""
+def parse_claim(body: bytes) -> ClaimBody | None:
+    """Return the claim in the body of a record, or None if the body is invalid."""
     if len(body) != _CLAIM.size:
         return None
-    attempt, until, length = _CLAIM.unpack(body)
-    return attempt, until, length
+    return ClaimBody(*_CLAIM.unpack(body))
 
 
 def retry_body(until_ms: int, length_ms: int) -> bytes:
@@ -244,8 +270,11 @@ class Manifest:
     high: int
 
 
+EMPTY_MANIFEST = Manifest(generation=0, segment=0, offset=0, high=0)
+
+
 def encode_manifest(manifest: Manifest) -> bytes:
-    """Return the bytes of a manifest. Bytes 40 to 43 are the checksum of all before them."""
+    """Return the bytes of a manifest: its fields, their checksum, and an end marker."""
     data = _MANIFEST.pack(
         MANIFEST_MAGIC,
         VERSION,
@@ -253,24 +282,27 @@ def encode_manifest(manifest: Manifest) -> bytes:
         manifest.segment,
         manifest.offset,
         manifest.high,
-        0,
+        0,  # The checksum takes this place.
         _MANIFEST_END,
     )
-    return data[:40] + crc32(data[:40]).to_bytes(4, "little") + data[44:]
+    fields = data[:_MANIFEST_CRC_AT]
+    return fields + crc32(fields).to_bytes(4, "little") + _MANIFEST_END
 
 
 def parse_manifest(data: bytes) -> Manifest | str:
     """Return the manifest, or a text that says what is wrong with it."""
     if len(data) != MANIFEST_BYTES:
         return f"{len(data)} bytes where a manifest has {MANIFEST_BYTES}"
+
     magic, version, generation, segment, offset, high, crc, end = _MANIFEST.unpack(data)
     if magic != MANIFEST_MAGIC or end != _MANIFEST_END:
         return "no manifest begins and ends here"
     if version != VERSION:
         return f"a manifest of version {version}; this engine knows {VERSION}"
-    # The checksum covers the 40 bytes before it. Bytes 5 to 7 are padding.
-    if crc != crc32(data[:40]) or any(data[5:8]):
+
+    padding = data[5:8]
+    if crc != crc32(data[:_MANIFEST_CRC_AT]) or any(padding):
         return "the checksum is wrong"
-    if (segment == 0) != (offset == 0):
+    if (segment == 0) != (offset == 0):  # Both are 0 for an empty log, and otherwise neither is.
         return "the recorded end of the log is impossible"
     return Manifest(generation, segment, offset, high)

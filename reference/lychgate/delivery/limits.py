@@ -45,12 +45,13 @@ class Capacity:
 
         Limits that are too small for any item are valid, and `enqueue` then returns TOO_LARGE.
         """
-        for name, top in (
-            ("max_items", 2**31),
-            ("max_payload_bytes", 2**30),
-            ("segment_bytes", 2**31 - 1),
-            ("max_segments", 2**31),
-        ):
+        maxima = {
+            "max_items": 2**31,
+            "max_payload_bytes": 2**30,
+            "segment_bytes": 2**31 - 1,
+            "max_segments": 2**31,
+        }
+        for name, top in maxima.items():
             value = getattr(self, name)
             if isinstance(value, bool) or not isinstance(value, int) or not 1 <= value <= top:
                 raise ConfigError(f"{name} must be a whole number from 1 to {top:,}")
@@ -107,13 +108,12 @@ def item_size(payload: int, reason: int) -> int:
 
 
 def worst_size(limits: Capacity, payload: int, reason: int, quarantined: bool) -> int:
-    """Return the bytes that the queue reserves for an item.
-
-    It may still be quarantined with the longest reason. The room for one claim keeps a full queue
-    from compacting at every claim.
-    """
+    """Return the bytes to reserve for an item whose payload and reason have these sizes."""
     if quarantined:
-        return item_size(payload, reason)
+        return item_size(payload, reason)  # Its record can no longer grow.
+
+    # It may still be quarantined with the longest reason. The room for one claim, as far as a
+    # segment has it, keeps a full queue from compacting at every claim.
     needed = item_size(payload, limits.max_reason_bytes)
     return max(needed, min(needed + CLAIM_BYTES, limits.segment_bytes))
 

@@ -17,6 +17,7 @@ from lychgate.core.fs import Fs, OpenMode
 from lychgate.delivery.compaction import publish, retire
 from lychgate.delivery.errors import DeliveryCorrupt
 from lychgate.delivery.format import (
+    EMPTY_MANIFEST,
     FORMAT_MARKER,
     MANIFEST_BYTES,
     Bad,
@@ -30,6 +31,7 @@ from lychgate.delivery.segments import (
     FORMAT,
     MANIFEST,
     Log,
+    Position,
     Segment,
     parse_segment_name,
     read_segment,
@@ -64,25 +66,34 @@ def read_queue(fs: Fs, directory: str, used: bool) -> Found:
     `used` says that a queue is known to have been here.
     """
     names = fs.list_dir(directory)
-    places = sorted(place for name in names if (place := parse_segment_name(name)) is not None)
+    segment_ids = sorted(filter(None, map(parse_segment_name, names)))
     log = Log(fs, directory)
+
+    # A new queue writes its manifest, then the format marker, and only then any segment.
     marker = read_small_file(log.fs, log.path(FORMAT), len(FORMAT_MARKER))
     if marker is None:
-        if places:
+        if segment_ids:
             raise DeliveryCorrupt(log.path(FORMAT), 0, "it is missing, and there are segments")
         if used:
             raise DeliveryCorrupt(log.path(FORMAT), 0, "it is missing, and a queue was closed here")
         # A creation that a crash has interrupted leaves only the manifest of an empty queue.
-        if MANIFEST in names and _read_manifest(log) != Manifest(0, 0, 0, 0):
+        if MANIFEST in names and _read_manifest(log) != EMPTY_MANIFEST:
             raise DeliveryCorrupt(log.path(FORMAT), 0, "it is missing, and the queue had items")
         return Found(log, ItemIndex())
     if marker != FORMAT_MARKER:
         raise DeliveryCorrupt(log.path(FORMAT), 0, "it is not the marker that this engine writes")
+
+    # Only the generation that the manifest selects counts. Compactions have left the others.
     manifest = _read_manifest(log)
     log.generation = manifest.generation
-    log.boundary = (manifest.segment, manifest.offset)
-    log.inactive = [place for place in places if place[0] != manifest.generation]
-    numbers = [number for generation, number in places if generation == manifest.generation]
+    log.promised_end = Position(manifest.segment, manifest.offset)
+    numbers = []
+    for segment_id in segment_ids:
+        if segment_id.generation == manifest.generation:
+            numbers.append(segment_id.number)
+        else:
+            log.inactive.append(segment_id)
+
     found = Found(log, ItemIndex(manifest.high), manifest)
     try:
         _read_segments(found, numbers)
@@ -93,73 +104,79 @@ def read_queue(fs: Fs, directory: str, used: bool) -> Found:
 
 
 def _read_manifest(log: Log) -> Manifest:
+    """Return the manifest. Raise DeliveryCorrupt if it is missing or damaged."""
     path = log.path(MANIFEST)
     data = read_small_file(log.fs, path, MANIFEST_BYTES)
     if data is None:
         raise DeliveryCorrupt(path, 0, "it is missing, and queue.format says that there was one")
+
     manifest = parse_manifest(data)
-    if isinstance(manifest, str):
+    if isinstance(manifest, str):  # This text says what is wrong.
         raise DeliveryCorrupt(path, 0, manifest)
     return manifest
 
 
 def _read_segments(found: Found, numbers: list[int]) -> None:
-    """Open and replay the segments, which are numbered from 1 without a gap.
+    """Open the segments, and replay them into `found`. `numbers` are those in the directory.
 
-    `numbers` are those in the directory. `boundary[0]` is the last that the manifest promises.
+    They must be numbered from 1 without a gap, and reach as far as the manifest promises.
     """
     log = found.log
-    for number in range(1, max((*numbers, log.boundary[0])) + 1):
+    last_present = max(numbers, default=0)
+    last_expected = max(last_present, log.promised_end.segment)
+    for number in range(1, last_expected + 1):
         path = log.segment_path(number)
         try:
             fd = log.fs.open(path, OpenMode.APPEND)
         except FileNotFoundError as error:
             raise DeliveryCorrupt(path, 0, "the segment is missing") from error
         log.segments.append(Segment(number, fd))
-        last = number == max(numbers, default=0)
-        found.torn = replay(found, log.segments[-1], read_segment(log.fs, fd), last)
+
+        data = read_segment(log.fs, fd)
+        found.torn = replay(found, log.segments[-1], data, is_last=number == last_present)
 
 
-def replay(found: Found, segment: Segment, data: bytes, last: bool) -> Truncation | None:
-    """Apply the records of a segment. Return the torn record at its end, if there is one.
+def replay(found: Found, segment: Segment, data: bytes, is_last: bool) -> Truncation | None:
+    """Apply the records in a segment's `data` to the items. Raises DeliveryCorrupt.
 
-    Raises DeliveryCorrupt.
-
-    `log.boundary` is the segment number and the offset that the manifest says the log reaches.
+    Return the torn record that a crash has left at the end of the log, if there is one.
     """
     log = found.log
     path = log.segment_path(segment.number)
     for record in records(data, log.generation, segment.number):
-        bad = record if isinstance(record, Bad) else found.index.apply(record)
-        if bad is None:
-            assert not isinstance(record, Bad)
-            segment.grow(record.size)
-            continue
-        if not isinstance(record, Bad):
-            raise DeliveryCorrupt(path, bad.offset, bad.what)
-        _judge_bad(log, segment, data, bad, last, path)
-        return Truncation(path, bad.offset, len(data) - bad.offset)
-    if not data and not last:
+        if isinstance(record, Bad):
+            _check_is_torn(log, segment, data, record, is_last, path)
+            return Truncation(path, record.offset, len(data) - record.offset)
+
+        # No crash explains a valid record that contradicts the earlier ones.
+        problem = found.index.apply(record)
+        if problem is not None:
+            raise DeliveryCorrupt(path, problem.offset, problem.what)
+        segment.grow(record.size)
+
+    if not data and not is_last:
         raise DeliveryCorrupt(path, 0, "the segment is empty, and it is not the last one")
-    if (segment.number, segment.size) < log.boundary and segment.number == log.boundary[0]:
+    if segment.number == log.promised_end.segment and segment.size < log.promised_end.offset:
         raise DeliveryCorrupt(path, segment.size, "queue.manifest says that the log goes on")
     return None
 
 
-def _judge_bad(log: Log, segment: Segment, data: bytes, bad: Bad, last: bool, path: str) -> None:
-    """Raise DeliveryCorrupt unless a crash during the last append explains the bytes.
-
-    `log.boundary` may include the first byte of the last record, which may still be torn.
-    """
-    if bad.foreign:
+def _check_is_torn(
+    log: Log, segment: Segment, data: bytes, bad: Bad, is_last: bool, path: str
+) -> None:
+    """Raise DeliveryCorrupt unless a crash during the last append explains the invalid bytes."""
+    if bad.foreign:  # Another version has written this record.
         raise DeliveryCorrupt(path, bad.offset, bad.what)
-    if not last:
+    if not is_last:
         raise DeliveryCorrupt(path, bad.offset, f"{bad.what}, and there are later segments")
-    if (segment.number, bad.offset + 1) < log.boundary:
+
+    # The manifest may promise the first byte of the last record, which can be torn all the same.
+    if Position(segment.number, bad.offset + 1) < log.promised_end:
         raise DeliveryCorrupt(path, bad.offset, f"{bad.what}, before the end of the log")
-    valid = later(data, bad.offset, log.generation, segment.number)
-    if valid is not None:
-        raise DeliveryCorrupt(path, bad.offset, f"{bad.what}, and a record follows at {valid}")
+
+    next_at = later(data, bad.offset, log.generation, segment.number)
+    if next_at is not None:
+        raise DeliveryCorrupt(path, bad.offset, f"{bad.what}, and a record follows at {next_at}")
 
 
 def repair(found: Found, limits: Capacity, trusted: bool, stats: Stats) -> None:
@@ -168,25 +185,29 @@ def repair(found: Found, limits: Capacity, trusted: bool, stats: Stats) -> None:
     There are three cases. A new queue gets its manifest and its marker. A queue that was closed
     cleanly (`trusted`) stays as it is. Any other one is copied into a new generation.
     """
-    log, index = found.log, found.index
+    log = found.log
     if found.torn is not None:
         stats.count("records_truncated")
         stats.count("bytes_truncated", found.torn.size)
+
     if found.manifest is None:
-        log.select(Manifest(0, 0, 0, 0))
-    elif trusted and found.torn is None and _within(log, limits):
-        retire(log, stats)
+        log.select(EMPTY_MANIFEST)
+    elif trusted and found.torn is None and _is_within_limits(log, limits):
+        retire(log, stats)  # This deletes the segments of other generations.
         return
     else:
-        if log.inactive:  # The rename that has selected this generation may be only in the cache.
+        # The rename that has selected this generation may be only in the cache. It must be durable
+        # before the copy deletes the segments of other generations.
+        if log.inactive:
             log.select(found.manifest)
-        publish(log, index, limits)
+        publish(log, found.index, limits)
         stats.count("generations_recovered")
+
     log.replace(FORMAT, FORMAT_MARKER)
     retire(log, stats)
 
 
-def _within(log: Log, limits: Capacity) -> bool:
+def _is_within_limits(log: Log, limits: Capacity) -> bool:
     """Return True if the log is within the limits, which may differ from the last ones (L12)."""
     sizes = [segment.size for segment in log.segments]
     return len(sizes) <= limits.max_segments and max(sizes, default=0) <= limits.segment_bytes

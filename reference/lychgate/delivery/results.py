@@ -73,11 +73,11 @@ def verdict(item: LiveItem | None, sequence: int, high: int, receipt: int | None
 
     A consumer that passes no receipt may do so even after the item was claimed again (L5).
     """
-    if item is None:
+    if item is None:  # Every number up to `high` was used, so such an item was acknowledged.
         return Result.ALREADY_DONE if 0 < sequence <= high else Result.NOT_FOUND
     if item.state is State.QUARANTINED:
         return Result.ALREADY_DONE
-    if receipt is not None and receipt != item.attempts:
+    if receipt is not None and receipt != item.attempts:  # A receipt is the number of its claim.
         return Result.CLAIM_LOST
     return Result.OK if item.state is State.CLAIMED else Result.NOT_CLAIMED
 
@@ -88,6 +88,7 @@ def cut_reason(reason: str | bytes, size: int) -> bytes:
         return reason[:size]
     if not isinstance(reason, str):
         raise Refused("a reason must be text or bytes")
+
     data = reason.encode("utf-8", "surrogatepass")
     # In UTF-8, a byte of the form 10xxxxxx continues a character.
     while size < len(data) and size > 0 and data[size] & 0xC0 == 0x80:
@@ -107,14 +108,14 @@ def view(item: LiveItem, now_ms: int) -> ItemView:
     return ItemView(item.sequence, state, item.attempts, item.until_ms, reason, item.payload_bytes)
 
 
-def span(name: str, value: int, least: int) -> int:
+def check_span(name: str, value: int, least: int) -> int:
     """Return a lease or delay in milliseconds. Raise Refused if it is invalid."""
     if isinstance(value, bool) or not isinstance(value, int) or not least <= value <= SPAN_MS_MAX:
         raise Refused(f"{name} must be whole milliseconds from {least} to {SPAN_MS_MAX:,}")
     return value
 
 
-def number(value: int, name: str = "sequence") -> int:
+def check_number(value: int, name: str = "sequence") -> int:
     """Return a sequence number or a receipt. Raises Refused for anything but an integer."""
     if isinstance(value, bool) or not isinstance(value, int):
         raise Refused(f"{name} must be the number that the queue gave")

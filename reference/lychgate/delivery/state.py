@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 from heapq import heappop, heappush
+from typing import NamedTuple
 
 from lychgate.delivery.format import (
     OVERHEAD_BYTES,
@@ -62,13 +63,22 @@ class LiveItem:
         return not holds(self.until_ms, self.length_ms, now_ms)
 
 
+class Move(NamedTuple):
+    """The place and the size of an item's record in a new generation."""
+
+    sequence: int
+    place: Place
+    record_bytes: int
+
+
 class ItemIndex:
     """The items of a queue, and the highest sequence number that was ever used."""
 
     def __init__(self, high: int = 0) -> None:
         self.items: dict[int, LiveItem] = {}
         self.high = high
-        self.events = 0
+        self.events = 0  # This counts the records of the generation.
+
         # Two heaps spare `choose` a scan. An item waits in `_timed` as (until_ms, sequence), and
         # its number moves to `_ready` at that time. A change keeps the item's old entries,
         # so `choose` checks each entry against `items`.
@@ -87,16 +97,19 @@ class ItemIndex:
         return None
 
     def _apply(self, record: Record) -> str:
-        """Return what is wrong with the record, or "" after applying it. So do its helpers."""
+        """Apply a record and return "", or else return why it cannot follow the earlier ones."""
         if record.event != self.events + 1:
             return f"event {record.event} where event {self.events + 1} belongs"
         if record.kind is Kind.ITEM:
             return self._add(record)
+
         item = self.items.get(record.sequence)
         if item is None or item.state is State.QUARANTINED:
             return f"an event about item {record.sequence}, which is not there to change"
         if record.kind is Kind.CLAIM:
             return self._claim(item, record.body)
+
+        # A retry, a quarantine and an ack each end a claim.
         if item.state is not State.CLAIMED:
             return f"an event about item {record.sequence}, which is not claimed"
         if record.kind is Kind.RETRY:
@@ -104,6 +117,7 @@ class ItemIndex:
         if record.kind is Kind.QUARANTINE:
             self.items[item.sequence] = replace(item, state=State.QUARANTINED, reason=record.body)
             return ""
+
         assert record.kind is Kind.ACK
         if record.body:
             return "an ack with a body"
@@ -111,31 +125,34 @@ class ItemIndex:
         return ""
 
     def _add(self, record: Record) -> str:
+        """Add the item of a record and return "", or else return what is wrong with the record."""
         body = parse_item(record.body)
-        last = next(reversed(self.items), 0)
         if body is None:
             return "an item whose body cannot be parsed"
+
+        last = next(reversed(self.items), 0)  # The items are in the order of their numbers.
         if record.sequence <= last or not record.sequence:
             return f"item {record.sequence} after item {last}"
+
         item = _item(record, body)
         self.high = max(self.high, item.sequence)
-        self._wake(item)
+        self._put(item)
         return ""
 
     def _claim(self, item: LiveItem, body: bytes) -> str:
+        """Give an item the lease in a record's body and return "", or else say what is wrong."""
         claim = parse_claim(body)
-        if claim is None or claim[0] != item.attempts + 1:
+        if claim is None or claim.attempt != item.attempts + 1:
             return f"a claim of item {item.sequence} that does not follow its last one"
-        attempts, until_ms, length_ms = claim
-        self._wake(
-            replace(
-                item,
-                state=State.CLAIMED,
-                attempts=attempts,
-                until_ms=until_ms,
-                length_ms=length_ms,
-            )
+
+        claimed = replace(
+            item,
+            state=State.CLAIMED,
+            attempts=claim.attempt,
+            until_ms=claim.until_ms,
+            length_ms=claim.length_ms,
         )
+        self._put(claimed)
         return ""
 
     def _retry(self, item: LiveItem, body: bytes) -> str:
@@ -143,10 +160,10 @@ class ItemIndex:
         if retry is None:
             return "a retry whose body cannot be parsed"
         until_ms, length_ms = retry
-        self._wake(replace(item, state=State.PENDING, until_ms=until_ms, length_ms=length_ms))
+        self._put(replace(item, state=State.PENDING, until_ms=until_ms, length_ms=length_ms))
         return ""
 
-    def moved(self, moves: list[tuple[int, Place, int]]) -> None:
+    def moved(self, moves: list[Move]) -> None:
         """Note the place and the size of each item's record in a new generation."""
         for sequence, place, size in moves:
             item = self.items[sequence]
@@ -155,15 +172,18 @@ class ItemIndex:
 
     # --- choosing -----------------------------------------------------------------------------
 
-    def _wake(self, item: LiveItem) -> None:
-        """Note an item, and when to look at it again."""
+    def _put(self, item: LiveItem) -> None:
+        """Add or replace an item, and note when its lease or delay ends."""
         self.items[item.sequence] = item
         heappush(self._timed, (item.until_ms, item.sequence))
-        self._latest_ms = max(self._latest_ms, item.until_ms - item.length_ms)
-        if len(self._timed) + len(self._ready) > 4 * len(self.items) + STALE_MAX:
-            self._sort_anew()
+        began_ms = item.until_ms - item.length_ms
+        self._latest_ms = max(self._latest_ms, began_ms)
 
-    def _sort_anew(self) -> None:
+        # The item's older entries stay in the heaps, until too many have piled up.
+        if len(self._timed) + len(self._ready) > 4 * len(self.items) + STALE_MAX:
+            self._rebuild_heaps()
+
+    def _rebuild_heaps(self) -> None:
         """Rebuild the heaps without stale entries, so that memory depends only on the items."""
         self._timed = sorted((item.until_ms, item.sequence) for item in self.items.values())
         self._ready = []
@@ -176,13 +196,18 @@ class ItemIndex:
         `_timed` is a heap of (until_ms, sequence). At that time, the number moves to `_ready`.
         """
         if now_ms < self._latest_ms:  # The clock was set back, so we check every lease again.
-            self._sort_anew()
-            self._ready = [s for s, item in self.items.items() if item.available(now_ms)]
+            self._rebuild_heaps()
+            self._ready = [item.sequence for item in self.items.values() if item.available(now_ms)]
         self._latest_ms = now_ms
-        while self._timed and self._timed[0][0] <= now_ms:
-            # This comes first, so that no interrupt loses the item.
-            heappush(self._ready, self._timed[0][1])
+
+        while self._timed:
+            until_ms, sequence = self._timed[0]
+            if until_ms > now_ms:
+                break
+            # We push before we pop, so that no interrupt loses the item.
+            heappush(self._ready, sequence)
             heappop(self._timed)
+
         while self._ready:
             item = self.items.get(self._ready[0])
             if item is not None and item.available(now_ms):
@@ -213,6 +238,7 @@ class ItemIndex:
 
 
 def _item(record: Record, body: ItemBody) -> LiveItem:
+    """Return what memory keeps of an item: its state, and where to find its payload."""
     return LiveItem(
         record.sequence,
         body.state,
@@ -221,11 +247,11 @@ def _item(record: Record, body: ItemBody) -> LiveItem:
         body.length_ms,
         body.reason,
         record.place,
-        record.size,
-        len(body.payload),
+        record_bytes=record.size,
+        payload_bytes=len(body.payload),
     )
 
 
-def control_size(body: int) -> int:
+def record_size(body: int) -> int:
     """Return the size of a record whose body has this many bytes."""
     return OVERHEAD_BYTES + body

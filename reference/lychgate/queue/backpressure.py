@@ -17,7 +17,8 @@ from lychgate.store import Store
 from lychgate.threads import Threads
 
 COUNT_INTERVAL_S = 1.0
-_PAUSE_S_MIN, _PAUSE_S_MAX = 0.005, 0.25
+_PAUSE_S_MIN = 0.005
+_PAUSE_S_MAX = 0.25
 
 
 class BackPressure:
@@ -32,15 +33,19 @@ class BackPressure:
 
     def admit(self, due_tasks: int) -> bool:
         """Return True, and count the tasks, if a producer may add them now."""
-        high, now = self._limits.high_water, self._clock.elapsed()
+        high = self._limits.high_water
+        now = self._clock.elapsed()
         if high is None:
             return True
+
+        # `_backlog` is an estimate. We ask the store if it is old, or before we turn anybody away.
         with self._lock:
-            must_count = self._is_full or self._backlog >= high
-            must_count = must_count or now >= self._counted_at + COUNT_INTERVAL_S
+            is_old = now >= self._counted_at + COUNT_INTERVAL_S
+            must_count = is_old or self._is_full or self._backlog >= high
             if must_count:
                 self._counted_at = now
-        counted = self._store.backlog(high) if must_count else None
+        counted = self._store.backlog(high) if must_count else None  # This may be slow.
+
         with self._lock:
             if counted is not None:
                 self._backlog = counted
@@ -51,12 +56,17 @@ class BackPressure:
 
     def pauses(self, began: float) -> Iterator[float]:
         """Yield the seconds between the tries of a producer. Raise QueueFull at its time-out."""
-        pause, timeout = _PAUSE_S_MIN, self._limits.enqueue_timeout
+        timeout = self._limits.enqueue_timeout
+        pause = _PAUSE_S_MIN
         paused = 0.0  # The pauses count by themselves, because a `ManualClock` stands still.
-        while (left := timeout - max(paused, self._clock.elapsed() - began)) > 0:
-            yield min(pause, left)
+        while True:
+            waited = max(paused, self._clock.elapsed() - began)
+            if waited >= timeout:
+                break
+            yield min(pause, timeout - waited)
             paused += pause
             pause = min(2 * pause, _PAUSE_S_MAX)
+
         raise QueueFull(
             f"more than {self._limits.low} tasks were due for {timeout:g} s, so nothing was "
             "enqueued; start more workers, or raise Limits(high_water=…)"

@@ -41,6 +41,11 @@ class Cleanup:
         self._shared_files = WeakSet[FileIO]()  # These have survived a collection, as a log does.
 
     def after_failure(self, error: BaseException) -> None:
+        """Free the variables of a failed task, so that its files and transactions are closed.
+
+        A full garbage collection is slow. We make one if the task has left something open, unless
+        that is a file which has survived an earlier one, and after many partial collections.
+        """
         has_transaction, files = _left_open(error)
         _drop_frames(error)  # A file that this frees disappears from the weak set.
 

@@ -54,7 +54,9 @@ def split_options(spec: TaskSpec, given: Mapping[str, Any]) -> tuple[Options, di
                 f"{spec.name} has a parameter {name!r} of its own; call "
                 f"queue.options().enqueue(...), which passes all its arguments to the task"
             )
-    return Options(**found), {name: value for name, value in given.items() if name not in found}
+
+    arguments = {name: value for name, value in given.items() if name not in found}
+    return Options(**found), arguments
 
 
 class Enqueuer(Generic[R_co]):

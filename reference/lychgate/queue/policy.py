@@ -53,17 +53,21 @@ class RetryPolicy:
         count = self.max_retries
         if isinstance(count, bool) or not isinstance(count, int) or count < 0:
             raise ConfigError(f"max_retries must be a whole number, 0 or more, not {count!r}")
+
         for kind, interval in self.retry_in.items():
             if not (isinstance(kind, type) and issubclass(kind, BaseException)):
                 raise ConfigError(f"the keys of retry_in must be exception classes, not {kind!r}")
             if not callable(interval):
-                _seconds(interval)
+                _seconds(interval)  # This raises ConfigError for an invalid delay.
 
     def delay(self, attempt: int, error: BaseException, draw: int) -> float | None:
-        """Return the seconds until the next run, or None if the task becomes a dead task."""
+        """Return the seconds until the next run, or None if the task becomes a dead task.
+
+        `attempt` counts runs from 1, and `draw` is the random number in the default delay.
+        """
         if attempt > self.max_retries:
             return None
-        for kind in type(error).__mro__:
+        for kind in type(error).__mro__:  # The entry for the most specific class decides.
             if kind in self.retry_in:
                 return _interval(self.retry_in[kind], attempt, draw)
         return backoff(attempt, draw)
@@ -96,6 +100,7 @@ def publish_time(
     """
     if delay is not None and delay_until is not None:
         raise Refused("give delay or delay_until, not both")
+
     if isinstance(delay_until, datetime):
         if delay_until.tzinfo is None:
             raise Refused("delay_until needs a time zone; use datetime.now(timezone.utc)")
@@ -104,6 +109,7 @@ def publish_time(
         delay = delay.total_seconds()
     if delay is not None:
         delay_until = now + delay
+
     if delay_until is None:
         return None
     if not math.isfinite(delay_until):
@@ -148,8 +154,10 @@ class Limits:
         for name, count in counts.items():
             if isinstance(count, bool) or not isinstance(count, int) or count < 1:
                 raise ConfigError(f"{name} must be a whole number, 1 or more, not {count!r}")
+
         if self.low_water is not None and not 0 <= self.low_water < (self.high_water or 0):
             raise ConfigError("low_water must be at least 0, and needs a higher high_water")
+
         if not (0 <= self.enqueue_timeout < math.inf and 0 <= self.grace < math.inf):
             raise ConfigError(
                 "enqueue_timeout and grace must be finite numbers of seconds, 0 or more"

@@ -31,8 +31,10 @@ def successor(dead: DeadRecord, now: float, codec: Codec | None) -> NewTask:
             encode_value(codec, value)  # One value that is refused must not stop a whole batch.
     except (Unloadable, Refused) as error:
         raise NotRetriable(f"the dead task {dead_id!r} cannot run: {error}") from error
+
     identity = ascii((dead_id, job.enqueued_at, job.task, job.args, job.kwargs))
-    return NewTask(f"retry-{hashlib.sha256(identity.encode()).hexdigest()[:32]}", value)
+    digest = hashlib.sha256(identity.encode()).hexdigest()
+    return NewTask(f"retry-{digest[:32]}", value)
 
 
 def retry_all(
@@ -42,6 +44,7 @@ def retry_all(
     skipped: Callable[[NotRetriable], None],
 ) -> dict[str, str]:
     """Retry dead tasks, and return the new id of each. One that cannot run stays dead."""
+    # A dead id may have several records, so it maps to all of their new tasks, by their new ids.
     successors: dict[str, dict[str, NewTask]] = {}
     staying: set[str] = set()
     for dead in dead_tasks:
@@ -53,12 +56,19 @@ def retry_all(
             staying.add(dead_id)  # Removing its id would drop this record as well.
         else:
             successors.setdefault(dead_id, {})[task.task_id] = task
+
     dead_ids = [dead_id for dead_id in successors if dead_id not in staying]
+    # Of several new ids for one dead id, the caller gets the last.
     new_ids = {dead_id: list(successors[dead_id])[-1] for dead_id in dead_ids}
+
     while dead_ids:
         # On disk, each batch copies the dead tasks that remain. If each batch is half of them, all
         # copies together are only as large as the file (D40).
         size = max(_BATCH_MIN, len(dead_ids) // 2)
-        batch, dead_ids = dead_ids[:size], dead_ids[size:]
-        store.retry_dead([(old, task) for old in batch for task in successors[old].values()])
+        batch = []
+        for dead_id in dead_ids[:size]:
+            for task in successors[dead_id].values():
+                batch.append((dead_id, task))
+        store.retry_dead(batch)
+        dead_ids = dead_ids[size:]
     return new_ids

@@ -16,7 +16,7 @@ from typing import Any
 
 SIGNALS = (signal.SIGTERM, signal.SIGINT)
 
-_replaced: dict[int, Any] = {}  # These are the program's own handlers, while ours are installed.
+_program_handlers: dict[int, Any] = {}  # This is empty unless ours have replaced them.
 _masks_before_fork: dict[int, Collection[int]] = {}  # Each thread that forks has an entry.
 
 
@@ -28,21 +28,25 @@ def stopping_on_signals(stop: Callable[[], None], forwarded: Collection[int]) ->
     program's handler also gets the signals that we handle, if they are `forwarded` (U15).
     Outside of the main thread this does nothing, because Python handles signals only there.
     """
-    if threading.current_thread() is not threading.main_thread() or _replaced:
+    is_nested = bool(_program_handlers)  # An outer block has already replaced the handlers.
+    if threading.current_thread() is not threading.main_thread() or is_nested:
         yield
         return
 
     def handle(number: int, frame: FrameType | None) -> None:
-        own = _replaced[number]
+        previous = _program_handlers[number]
         if number == signal.SIGINT:
-            signal.signal(number, own)
+            signal.signal(number, previous)
         stop()
-        if number in forwarded and callable(own) and own is not signal.default_int_handler:
-            own(number, frame)
+
+        # Python's default handler would raise KeyboardInterrupt, and so end the grace period.
+        is_custom = callable(previous) and previous is not signal.default_int_handler
+        if number in forwarded and is_custom:
+            previous(number, frame)
 
     try:
         for number in SIGNALS:
-            _replaced[number] = signal.getsignal(number) or signal.SIG_DFL
+            _program_handlers[number] = signal.getsignal(number) or signal.SIG_DFL
             signal.signal(number, handle)
         yield
     finally:
@@ -58,13 +62,12 @@ def is_from_signal(error: BaseException) -> bool:
     last = error.__traceback__
     if last is None or not isinstance(error, KeyboardInterrupt | SystemExit):
         return False
+
     # We know a handler by its argument, which is the frame that it has interrupted.
     for (caller, _), (called, _) in pairwise(traceback.walk_tb(last)):
-        arguments = inspect.getargvalues(called)
-        values = [arguments.locals.get(name) for name in arguments.args]
-        rest = arguments.locals.get(arguments.varargs or "")
-        if any(value is caller for value in (*values, *(rest if type(rest) is tuple else ()))):
+        if any(value is caller for value in _arguments_of(called)):
             return True
+
     # Python's own handler of SIGINT has no frame, so its error comes from no `raise` statement.
     while last.tb_next is not None:
         last = last.tb_next
@@ -72,15 +75,25 @@ def is_from_signal(error: BaseException) -> bool:
     return isinstance(error, KeyboardInterrupt) and instruction != "RAISE_VARARGS"
 
 
+def _arguments_of(frame: FrameType) -> list[object]:
+    """Return the values of a frame's named parameters, and those in its `*args`."""
+    arguments = inspect.getargvalues(frame)
+    values: list[object] = [arguments.locals.get(name) for name in arguments.args]
+    rest = arguments.locals.get(arguments.varargs or "")
+    if type(rest) is tuple:  # The function may have assigned something else to that name.
+        values += rest
+    return values
+
+
 def _restore_handlers() -> None:
-    for number, own in list(_replaced.items()):
-        signal.signal(number, own)
-        _replaced.pop(number, None)
+    for number, previous in list(_program_handlers.items()):
+        signal.signal(number, previous)
+        _program_handlers.pop(number, None)
 
 
 def _block_signals() -> None:
     """Hold back a signal for a new child until the child has the program's handlers again."""
-    if _replaced:
+    if _program_handlers:
         mask = signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)
         _masks_before_fork[threading.get_ident()] = mask
 

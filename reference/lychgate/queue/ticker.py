@@ -55,26 +55,38 @@ class Ticker:
             self._state.notify_all()
 
     def _tick_while_needed(self) -> None:
+        """Call the backend's `tick` after changes and when due, until it is idle or closed."""
         while True:
-            now, began = self._clock.now(), self._clock.elapsed()
+            now = self._clock.now()
+            began = self._clock.elapsed()
             try:
-                due_at, pause = self._tick(now), PAUSE_S
+                due_at = self._tick(now)
+                pause = PAUSE_S
             except Exception:
                 if not self._is_closed:
                     log.exception("The backend's tick failed, and will be repeated.")
                     self._stats.count("queue_store_errors")
-                due_at, pause = now + ERROR_PAUSE_S, ERROR_PAUSE_S
+                due_at = now + ERROR_PAUSE_S
+                pause = ERROR_PAUSE_S
+
             spent = self._clock.elapsed() - began
-            if not self._wait(pause, None if due_at is None else due_at - now - spent):
+            due_in = None if due_at is None else due_at - now - spent
+            if not self._wait(pause, due_in):
                 return
 
     def _wait(self, pause: float, due_in: float | None) -> bool:
-        """Wait until a tick is due, or for a change after the pause. Return False to end."""
+        """Wait for the next tick. Return False if none is needed, so that the thread must end.
+
+        A tick is due in `due_in` seconds, unless that is None. A change of the backend brings it
+        forward, but not into the first `pause` seconds, so that many changes share one tick.
+        """
         seconds = LINGER_S if due_in is None else max(0.0, due_in)
         with self._state:
             self._state.wait_for(lambda: self._is_closed, min(pause, seconds))
             if seconds > pause:
                 self._state.wait_for(lambda: self._is_closed or self._has_changed, seconds - pause)
-            self._has_thread = not self._is_closed and (self._has_changed or due_in is not None)
+
+            needs_tick = self._has_changed or due_in is not None
+            self._has_thread = needs_tick and not self._is_closed
             self._has_changed = False
             return self._has_thread

@@ -21,6 +21,15 @@ class Due(NamedTuple):
     publish_at: float | None
 
 
+class _Delayed(NamedTuple):
+    """A task that is not due yet. Its deadlines are times of the monotonic clock."""
+
+    deadline: float  # This is earlier than the original one if the wall clock has jumped ahead.
+    original_deadline: float
+    publish_at: float
+    task_id: str
+
+
 class Timetable:
     """Tells which task is due next. It is not thread-safe, so the caller must hold a lock.
 
@@ -32,10 +41,8 @@ class Timetable:
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._order = count()
-        self._due: list[Due] = []
-        # An entry has the earlier of its two deadlines on the monotonic clock, the deadline that
-        # it had when it was added, its time on the wall clock, and its id.
-        self._delayed: list[tuple[float, float, float, str]] = []
+        self._due: list[Due] = []  # Both lists are heaps.
+        self._delayed: list[_Delayed] = []
         self._lead = clock.now() - clock.elapsed()  # The heap was ordered with this difference.
 
     def add(self, task_id: str, publish_at: float | None) -> None:
@@ -43,7 +50,7 @@ class Timetable:
             self.add_due(task_id, publish_at)
         else:
             deadline = self._clock.elapsed() + publish_at - self._clock.now()
-            heapq.heappush(self._delayed, (deadline, deadline, publish_at, task_id))
+            heapq.heappush(self._delayed, _Delayed(deadline, deadline, publish_at, task_id))
 
     def add_due(self, task_id: str, publish_at: float | None) -> None:
         """Add a task that is due, whatever the wall clock shows."""
@@ -55,21 +62,27 @@ class Timetable:
         return heapq.heappop(self._due) if self.count_due() else None
 
     def count_due(self) -> int:
-        """Make each delayed task due whose time has come, and return the number of due tasks.
-
-        `_delayed` is ordered by monotonic time. A wall clock that jumps ahead brings a task
-        forward, but one that jumps back never postpones it beyond its original deadline.
-        """
+        """Make each delayed task due whose time has come, and return the number of due tasks."""
+        # The wall clock keeps its lead over the monotonic one, unless somebody sets it.
         elapsed = self._clock.elapsed()
         lead = self._clock.now() - elapsed
         if abs(lead - self._lead) > _JUMP_S:
-            self._lead = lead
-            self._delayed = [
-                (min(deadline, publish_at - lead), deadline, publish_at, task_id)
-                for _, deadline, publish_at, task_id in self._delayed
-            ]
-            heapq.heapify(self._delayed)
-        while self._delayed and self._delayed[0][0] <= elapsed:
-            _, _, publish_at, task_id = heapq.heappop(self._delayed)
-            self.add_due(task_id, publish_at)
+            self._follow_wall_clock(lead)
+
+        while self._delayed and self._delayed[0].deadline <= elapsed:
+            task = heapq.heappop(self._delayed)
+            self.add_due(task.task_id, task.publish_at)
         return len(self._due)
+
+    def _follow_wall_clock(self, lead: float) -> None:
+        """Move the deadlines, now that the wall clock is `lead` seconds ahead of the monotonic one.
+
+        A jump ahead brings a task forward, but none postpones it beyond its original deadline.
+        """
+        self._lead = lead
+        moved = []
+        for task in self._delayed:
+            deadline = min(task.original_deadline, task.publish_at - lead)
+            moved.append(task._replace(deadline=deadline))
+        heapq.heapify(moved)
+        self._delayed = moved

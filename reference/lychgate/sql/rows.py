@@ -188,12 +188,13 @@ def new_row(codec: Codec, task: NewTask) -> NewRow:
 def dead_row(
     codec: Codec, key: str, context: object, exception: object, task_class: str, attempts: int
 ) -> DeadRow:
-    """Return the row of a dead task whose stored id is `key`, with escaped texts. Raises Refused."""
+    """Return the row of a dead task whose stored id is `key`. Raises Refused."""
     failure, message = describe_error(exception)
     payload = encoded(codec, context)
     if check_count("attempts", attempts) > _INT_MAX:
         raise Refused(f"attempts must be at most {_INT_MAX}")
 
+    # `stored` escapes a text, so that every engine accepts it.
     return DeadRow(
         id=key,
         task_class=stored(str(task_class)),
