@@ -133,7 +133,7 @@ def _crc(place: Place, header: bytes, body: bytes) -> int:
 
 def encode(kind: Kind, sequence: int, event: int, body: bytes, place: Place) -> bytes:
     """Return the bytes of a record that is to be written at `place`."""
-    # The checksum is the last field of the header, and covers the fields before it.
+    # The checksum is the header's last field, so we leave it out until it is known.
     header = _HEADER.pack(MAGIC, VERSION, kind, 0, sequence, event, len(body), 0)[:_CRC_AT]
     crc = _crc(place, header, body)
     footer = _FOOTER.pack(FOOTER_MAGIC, crc)

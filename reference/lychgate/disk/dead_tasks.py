@@ -112,7 +112,7 @@ class DeadTasks:
         return oldest_kept
 
     def page(self, codec: Codec, limit: int | None, offset: int) -> list[DeadTask]:
-        """Return up to `limit` records in the order of the file, without the first `offset`."""
+        """Return up to `limit` records in the file's order, after the first `offset` (D8, D16)."""
         found: list[DeadTask] = []
         with self._reading("list_dead_tasks") as snapshot:
             for body in map(body_of, self._valid_lines(snapshot)):

@@ -192,7 +192,6 @@ class IdFilter:
         self.found: set[bytes] = set()
 
     def matches(self, line: bytes) -> bool:
-        # The bytes up to the first quote rule out most lines, at a third of the cost of the id.
         """Return True if the line has one of the ids, and then add that id to `found`."""
         # Every id begins at the same offset. Its bytes up to the first quote, which may be an
         # escaped one, rule out most lines at a third of the cost of parsing the whole id.

@@ -152,7 +152,7 @@ class Tasks:
         """Add and remove tasks. The kernel has the lines when this returns (W8)."""
         self._check_open()
 
-        # The removal of an unknown task needs no line.
+        # The removal of an unknown task needs no line (W10).
         added = {change.key for change in changes if change.is_addition}
         lines = []
         for change in changes:
@@ -184,6 +184,7 @@ class Tasks:
                 self._fsync_timer.start(self._fs.now())  # A tick also drops what was half written.
 
     def _sync_if_due(self, now: float) -> None:
+        """Fsync once `fsync_frequency` seconds have passed since the first unsynced change (W3)."""
         if self._fsync_timer.is_due(now):
             self._sync()
 

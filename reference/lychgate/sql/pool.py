@@ -20,6 +20,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
@@ -373,7 +374,5 @@ _ABANDONED: list[object] = []
 
 
 def _close_quietly(connection: Connection) -> None:
-    try:
+    with suppress(Exception):  # We will never use the connection again, so no error matters.
         connection.close()
-    except Exception:  # We will never use the connection again, so the error does not matter.
-        pass

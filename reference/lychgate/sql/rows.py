@@ -211,7 +211,7 @@ def dead_row(
 def value_or_dead_row(codec: Codec, row: TaskRow, max_claims: int) -> object:
     """Return the value of a claimed row, or a `DeadRow` if its task must be given up.
 
-    That is so if `max_claims` workers have died with the task, or if it cannot be decoded.
+    That is so if `max_claims` workers have died with the task, or if it cannot be decoded (Q7).
     """
     if row.interruptions >= max_claims:
         # Decoding may be what kills the workers, so only short JSON is read for the task's name.
