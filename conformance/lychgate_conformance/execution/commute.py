@@ -56,7 +56,7 @@ class Pause:
 
 
 def _files(root: Path) -> dict[str, object]:
-    """Return all that a process can see of each path, or nothing if we cannot be sure of it."""
+    """Return the content and main attributes of each path, or nothing if one cannot be read."""
     snapshot: dict[str, object] = {}
     paths = ["."]
     try:

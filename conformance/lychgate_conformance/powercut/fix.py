@@ -69,6 +69,8 @@ def blame(timeline: Timeline, cut: Cut, is_bad: IsBad) -> Blame:
     if not candidates:
         return Blame(cut, None)
 
+    # A target is a file or a directory. Shrinking has left only the losses that this state needs,
+    # so a sync of any candidate rules it out. We choose the one that is nearest to the call.
     latest = max(candidates, key=lambda target: first_losses[target])
     return Blame(cut, MissingSync(before_call, latest.scope, latest.inode))
 

@@ -24,7 +24,10 @@ class _Times(NamedTuple):
 
 
 def count_tasks(fs: Fs, directory: str, prefix: str, codec: Codec, stats: Stats) -> Depth:
-    """Count the tasks, and report each log that had to be left out. Raises StorageError."""
+    """Count the tasks, and report each log that cannot be read. Raises StorageError.
+
+    The count is no snapshot, so it may miss tasks that move to another log meanwhile.
+    """
     with Reporting("listing the logs", directory):
         paths = Wal(fs, directory, prefix).paths()
 
@@ -37,7 +40,7 @@ def count_tasks(fs: Fs, directory: str, prefix: str, codec: Codec, stats: Stats)
                 else:
                     tasks |= _times(fs, log, codec)
         except FileNotFoundError:
-            pass  # A worker has adopted the log meanwhile.
+            pass  # A worker has adopted or rotated the log meanwhile.
         except OSError as error:
             message = f"the tasks in {path!r} are not counted ({error.strerror}); check that file"
             stats.report("wal_files_unreadable", message)
