@@ -5,7 +5,9 @@ Hypothesis chooses the calls, the thread schedule and the faults. The files in s
     storages.py  provides the stores: Disk on the simulated file system, SQLite, Memory, and
                  a backend with only the seven required methods. It also defines *faults*.
     inputs.py    provides the tasks, the retry policy, the errors of tasks, and bad values.
-    world.py     simulates the processes, and records the history that OneTask.tla judges.
+    world.py     injects the faults, and records the history that OneTask.tla judges.
+    node.py      simulates a process, with its enqueues in producer.py and its tasks in tasks.py.
+    calling.py   lets that process use the blocking queue and the one for asyncio alike.
     session.py   has the state of a running worker, and what the next two files see of the world.
     watch.py     reports the steps of each thread of a worker to OneThread.tla.
     contents.py  compares the store with the result of each call.
@@ -39,16 +41,18 @@ from hypothesis.stateful import (
 
 from lychgate.queue.policy import Limits
 from model_tests.derived.queue.support.checks import DRIFT_S
-from model_tests.derived.queue.support.inputs import DAMAGE, ERRORS, REFUSED, WRITE_ONCE, Work
-from model_tests.derived.queue.support.storages import LEASE_S
-from model_tests.derived.queue.support.world import (
+from model_tests.derived.queue.support.inputs import (
+    DAMAGE,
+    ERRORS,
+    REFUSED,
     SECONDS_MAX,
-    EnqueueOptions,
-    Node,
-    Settings,
-    Trap,
-    World,
+    WRITE_ONCE,
+    Work,
 )
+from model_tests.derived.queue.support.node import Node
+from model_tests.derived.queue.support.producer import EnqueueOptions
+from model_tests.derived.queue.support.storages import LEASE_S
+from model_tests.derived.queue.support.world import Settings, Trap, World
 from model_tests.harness import events
 from model_tests.harness.queue_history import judge
 from model_tests.harness.search import run_machine

@@ -15,8 +15,9 @@ from random import Random
 from lychgate.queue.policy import Limits
 from model_tests.derived.queue.machine import FAULTS, QueueMachine
 from model_tests.derived.queue.support.inputs import DAMAGE, ERRORS, REFUSED, WRITE_ONCE, Work
+from model_tests.derived.queue.support.producer import EnqueueOptions
 from model_tests.derived.queue.support.storages import LEASE_S
-from model_tests.derived.queue.support.world import EnqueueOptions, Settings, Trap
+from model_tests.derived.queue.support.world import Settings, Trap
 
 Story = Callable[[QueueMachine], None]
 STORIES: dict[str, tuple[Story, Limits, int]] = {}

@@ -10,6 +10,9 @@ from typing import Any, NamedTuple
 from lychgate.queue.policy import Interval
 from lychgate.records import JSON, Undecodable
 
+SECONDS_MAX = 20
+"""No run and no fault lasts longer."""
+
 RETRY_S = 1.0
 ROUNDING_S = 0.01  # Two times that should be equal may differ by this much.
 MAX_RETRIES = {"function": 1, "coroutine": 1, "new": 1, "class": 3}

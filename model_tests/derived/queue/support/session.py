@@ -77,7 +77,7 @@ class Session:
 
 
 class NodeView(Protocol):
-    """A simulated process as its observers see it. `world.Node` explains the members."""
+    """A simulated process as its observers see it. `node.Node` explains the members."""
 
     process: Process
     sessions: dict[str, Session]
