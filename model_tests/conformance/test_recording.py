@@ -151,7 +151,7 @@ for call in (lambda: os.rename("no", "b"), lambda: os.unlink("no"), lambda: os.f
 
 
 @pytest.mark.parametrize(
-    "program, call",
+    ("program", "call"),
     [
         (
             'import mmap\nf = os.open("a", os.O_CREAT | os.O_RDWR); os.ftruncate(f, 4096)\n'

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import itertools
 import os
 import pickle
 import re
@@ -210,9 +211,7 @@ def test_format_page() -> None:
         assert sum(map(int, re.findall(r"\((\d+)\)", body))) == size - OVERHEAD_BYTES
     page = FORMATS[FORMATS.index("**The manifest** has 48 bytes") : FORMATS.index("**Records**")]
     rows = [(int(a), int(b)) for a, b in re.findall(r"(?m)^\| (\d+) \| (\d+) \|", page)]
-    assert rows[0] == (0, 4) and all(
-        a + n == b for (a, n), (b, _) in zip(rows, rows[1:], strict=False)
-    )
+    assert rows[0] == (0, 4) and all(a + n == b for (a, n), (b, _) in itertools.pairwise(rows))
     data = encode_manifest(Manifest(2, 3, 4, 5))
     assert sum(rows[-1]) == len(data)
     assert data[:5] + data[44:] == b"LGDM\x01MDGL"

@@ -178,7 +178,7 @@ def test_a_child_uses_the_object_of_its_parent(tmp_path: Path) -> None:
     with no_leak(), Disk(tmp_path) as store:
         mine = store.add_task("parent's")
         add_dead(store, "a")
-        own = [path for path in tmp_path.glob("deferred-0-*")]
+        own = list(tmp_path.glob("deferred-0-*"))
 
         def body() -> None:
             assert store.pending_tasks() == []

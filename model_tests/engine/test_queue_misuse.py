@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -128,7 +129,7 @@ def test_a_long_chain_of_errors_is_an_ordinary_failure(shell: App) -> None:
     @shell.tasks.task(name="chain", max_retries=0)
     def chain() -> None:
         errors = [ValueError(number) for number in range(sys.getrecursionlimit())]
-        for error, cause in zip(errors, errors[1:], strict=False):
+        for error, cause in itertools.pairwise(errors):
             error.__cause__ = cause
         raise errors[0]
 

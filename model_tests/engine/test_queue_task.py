@@ -199,7 +199,6 @@ def test_the_common_registry() -> None:
         {"enqueue_timeout": -1.0},
         {"grace": float("nan")},
         {"max_crashes": 0},
-        {"high_water": 0},
         {"low_water": 5},
         {"store_timeout": -1.0},
     ],

@@ -16,6 +16,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -24,10 +25,16 @@ import pytest
 LIMIT_S = 60.0
 _NAMES = ("chromium", "chromium-browser", "google-chrome")
 _OPTIONS = (
-    *("--headless", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--no-first-run"),
-    *("--remote-debugging-pipe", "--disable-extensions", "--disable-background-networking"),
+    "--headless",
+    "--no-sandbox",
+    "--disable-gpu",
+    "--disable-dev-shm-usage",
+    "--no-first-run",
+    "--remote-debugging-pipe",
+    "--disable-extensions",
+    "--disable-background-networking",
 )
-_PLACE = """
+_LAUNCHER = """
 import fcntl, os, sys
 high = [fcntl.fcntl(int(it), fcntl.F_DUPFD, 10) for it in sys.argv[1:3]]
 os.dup2(high[0], 3)
@@ -39,29 +46,37 @@ _NO_PAGE = -32000
 """The protocol returns this error code while the browser navigates to another page."""
 
 
+def _find_chromium() -> str:
+    for name in _NAMES:
+        if program := shutil.which(name):
+            return program
+    pytest.skip("Chromium is not installed: apt install chromium")
+
+
 class Browser:
     """A browser process with one tab."""
 
     def __init__(self, place: Path) -> None:
-        program = next((found for it in _NAMES if (found := shutil.which(it))), None)
-        if program is None:
-            pytest.skip("Chromium is not installed: apt install chromium")
+        """Start Chromium with its profile in `place`, or skip the test if it is not installed."""
+        program = _find_chromium()
         # Chromium binds a Unix socket in TMPDIR, and the path of `place` can be too long for one.
         self._temporary = tempfile.TemporaryDirectory(prefix="browser-", ignore_cleanup_errors=True)
-        theirs, self._to = os.pipe()
-        self._from, ours = os.pipe()
-        words = [program, *_OPTIONS, f"--user-data-dir={place}", "about:blank"]
+
+        its_input, self._to = os.pipe()
+        self._from, its_output = os.pipe()
+        command = [program, *_OPTIONS, f"--user-data-dir={place}", "about:blank"]
         self._process = subprocess.Popen(
-            [sys.executable, "-S", "-c", _PLACE, str(theirs), str(ours), *words],
-            pass_fds=(theirs, ours),
+            [sys.executable, "-S", "-c", _LAUNCHER, str(its_input), str(its_output), *command],
+            pass_fds=(its_input, its_output),
             env={**os.environ, "TMPDIR": self._temporary.name},
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
             start_new_session=True,
         )
-        os.close(theirs)
-        os.close(ours)
+        os.close(its_input)
+        os.close(its_output)
+
         self._buffer = b""
         self._ids = 0
         self._session: str | None = None
@@ -73,6 +88,7 @@ class Browser:
             raise
 
     def _attach(self) -> None:
+        """Direct all further commands to the only tab, and subscribe to its events."""
         targets = self.call("Target.getTargets")["targetInfos"]
         (page,) = [it["targetId"] for it in targets if it["type"] == "page"]
         found = self.call("Target.attachToTarget", targetId=page, flatten=True)
@@ -87,11 +103,13 @@ class Browser:
         return reply["result"]
 
     def _ask(self, method: str, params: dict[str, Any]) -> dict[str, Any]:
+        """Send a command, and return the reply with the same id. Events may arrive before it."""
         self._ids += 1
         message = {"id": self._ids, "method": method, "params": params}
         if self._session is not None:
             message["sessionId"] = self._session
         os.write(self._to, json.dumps(message).encode() + b"\0")
+
         while (reply := self._next()).get("id") != self._ids:
             self._note(reply)
         answer: dict[str, Any] = reply
@@ -136,6 +154,7 @@ class Browser:
             self.errors.append(json.dumps(event["params"])[:500])
 
     def _next(self) -> Any:
+        """Wait for the browser's next message, and return it."""
         deadline = time.monotonic() + LIMIT_S
         while b"\0" not in self._buffer:
             left = deadline - time.monotonic()
@@ -149,9 +168,7 @@ class Browser:
     def end(self) -> None:
         os.close(self._to)
         os.close(self._from)
-        try:
+        with suppress(ProcessLookupError):
             os.killpg(self._process.pid, signal.SIGKILL)
-        except ProcessLookupError:
-            pass
         self._process.wait()
         self._temporary.cleanup()

@@ -64,14 +64,14 @@ def pass_time(db: Connection, seconds: float) -> None:
 
 def interrupt_all(backend: Sql) -> None:
     """Let another worker find that all workers have been silent for hours."""
-    for _ in range(2):
+    for _ in range(2):  # The first sweep finds the claims overdue, and the second frees them.
         backend._pool.transact("test", lambda db: pass_time(db, 3600.0))
         backend._store.heartbeat("sweeper")
     backend._store.leave("sweeper")
 
 
 def owners(url: str) -> dict[str, str | None]:
-    return {task: owner for task, owner in ask(url, "SELECT id, owner_id FROM lychgate_tasks")}
+    return dict(ask(url, "SELECT id, owner_id FROM lychgate_tasks"))
 
 
 def idle_connections(backend: Sql) -> list[Any]:

@@ -16,8 +16,13 @@ from lychgate.records import JSON, Codec
 from lychgate_tools.tlc.values import Fn
 
 PREFIX = "p-"
-LIVE, COPY, LOCK = (f"{PREFIX}dead_tasks{end}" for end in ("-0", "-0.tmp", ".lock"))
-LOG = f"{PREFIX}0-"
+LIVE = f"{PREFIX}dead_tasks-0"
+COPY = f"{PREFIX}dead_tasks-0.tmp"
+LOCK = f"{PREFIX}dead_tasks.lock"
+LOG = f"{PREFIX}0-"  # The name of each log begins with this.
+
+CHECKSUM_BYTES = 9
+"""A line begins with eight hexadecimal digits and a colon."""
 
 AWKWARD = 'a:%41"\\\n\0é\U0001f600'
 """Ids and values consist of these characters, which the formats must quote."""
@@ -43,7 +48,8 @@ CODECS: list[Codec] = [JSON, Literals()]
 
 def text(length: int) -> str:
     """Return a text of this many awkward characters."""
-    return (AWKWARD * length)[length % len(AWKWARD) :][:length].ljust(length, "a")
+    start = length % len(AWKWARD)  # Even short texts then have each of the characters at times.
+    return (AWKWARD * length)[start : start + length].ljust(length, "a")
 
 
 def task_of(task_id: str) -> str:
@@ -56,7 +62,13 @@ def line_of(body: bytes) -> bytes:
 
 def valid_bodies(data: bytes) -> list[bytes]:
     """Return each complete line whose checksum is right, without that checksum."""
-    return [line[9:] for line in data.split(b"\n")[:-1] if line + b"\n" == line_of(line[9:])]
+    *lines, _torn_tail = data.split(b"\n")
+    bodies = []
+    for line in lines:
+        body = line[CHECKSUM_BYTES:]
+        if line + b"\n" == line_of(body):
+            bodies.append(body)
+    return bodies
 
 
 @lru_cache(maxsize=4096)
@@ -88,6 +100,7 @@ def waiting_tasks(log: bytes) -> frozenset[str]:
 @lru_cache(maxsize=64)
 def due_times(log: bytes) -> dict[str, float]:
     """Return the due time of each task that waits in a log, or 0 if it has none."""
+    # The fields of an entry are its verb, the quoted id, and for "add" the due time and the value.
     entries = (body.decode().split(":") for body in valid_bodies(log))
     last = {unquote(entry[1]): entry for entry in entries}
     return {task_id: float(entry[2]) for task_id, entry in last.items() if entry[0] == "add"}

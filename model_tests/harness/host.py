@@ -88,6 +88,10 @@ class Host:
         self._mount(files, boot)
 
     def _mount(self, files: Mapping[str, bytes] | None, boot: str) -> None:
-        tree: dict[str, Any] = {} if files is None else {STORE[1:]: DIRECTORY}
-        tree |= {f"{STORE[1:]}/{name}": data for name, data in (files or {}).items()}
+        tree: dict[str, Any] = {}
+        if files is not None:
+            directory = STORE.removeprefix("/")
+            tree[directory] = DIRECTORY
+            for name, data in files.items():
+                tree[f"{directory}/{name}"] = data
         self.machine = Machine(crash_state_of(tree), boot=boot)

@@ -35,5 +35,6 @@ def survivors(path: Path) -> list[int]:
 
 
 def _is_killed(status: bytes) -> bool:
+    """Return True if /proc/PID/status has SIGKILL in its hexadecimal mask of pending signals."""
     pending = re.search(rb"ShdPnd:\t(\w+)", status)
     return pending is not None and bool(int(pending[1], 16) & 1 << (signal.SIGKILL - 1))

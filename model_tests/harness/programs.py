@@ -21,7 +21,9 @@ def main(words: Sequence[str]) -> int:
 
 def parse(line: Sequence[str]) -> argparse.Namespace:
     """Parse a whole command line up to its `--`. Raise UserError if it is wrong."""
-    program, name, *words = line[: line.index("--")] if "--" in line else line
+    if "--" in line:
+        line = line[: line.index("--")]
+    program, name, *words = line
     assert name in PROGRAMS[program].commands, f"{program} has no command {name!r}"
     return PROGRAMS[program].parser(name).parse_args([name, *words])
 

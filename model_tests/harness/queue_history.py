@@ -42,7 +42,7 @@ class TaskState(NamedTuple):
 
     place: str
     due: bool
-    holdsKey: bool  # noqa: N815
+    holdsKey: bool
     run: str
     attempts: int
     crashes: int
@@ -68,9 +68,9 @@ class Causes(NamedTuple):
     workers: frozenset[str]
     silent: frozenset[str]
     busy: frozenset[str]  # These workers run a task.
-    past_grace: frozenset[str]
-    times_passed: frozenset[float]
-    retries: int
+    past_grace: frozenset[str]  # These workers stop, and may give back a task that still runs.
+    times_passed: frozenset[float]  # These due times of the task's guesses have come.
+    retries: int  # This many overlapping calls of `retry_dead` have begun.
     unloadable: bool
 
 
@@ -86,11 +86,14 @@ class Model:
 
 @cache
 def _model(rules: Rules) -> Model:
+    """Return the graph of OneTask.tla, with its constants set to fit these rules."""
     module, config = graph.source_of("OneTask")
     max_crashes = max(2, rules.max_crashes)  # A task that has never crashed need not run alone.
     for name, value in (("CrashesMax", max_crashes), ("Atomic", rules.atomic)):
         config = re.sub(rf"{name} = \w+", f"{name} = {str(value).upper()}", config)
     states = graph.load(module, config)
+
+    # The module has one variable, which is a record.
     records: list[Any] = [
         mapping(states.value(number, "life")) for number in range(len(states.states))
     ]
@@ -134,7 +137,8 @@ def _hidden_steps(model: Model, guess: Guess, causes: Causes) -> Iterator[Guess]
 @lru_cache(maxsize=4096)
 def _after_hidden_steps(model: Model, first: frozenset[Guess], causes: Causes) -> frozenset[Guess]:
     """Return all states that any number of unobserved steps can reach from `first`."""
-    found, todo = set(first), list(first)
+    found = set(first)
+    todo = list(first)
     while todo:
         new = set(_hidden_steps(model, todo.pop(), causes)) - found
         found |= new
@@ -157,6 +161,7 @@ class Task:
     must_run: bool = False  # No run has succeeded since the task was acknowledged.
     successes: int = 0
     successes_before_retry: int = 0
+    # Hidden steps add nothing to these guesses under these causes, so the search can be skipped.
     closed_under: tuple[frozenset[Guess], Causes] | None = field(default=None, repr=False)
 
 
@@ -192,33 +197,33 @@ class Judge:
 
     def _take_hidden_steps(self) -> None:
         """Add to each task's possible states those that unobserved steps can reach now."""
-        shared = (
-            frozenset(self._workers),
-            frozenset(self._silent),
-            frozenset(self._runs[run].worker for run in self._under_way),
-            frozenset(worker for worker, end in self._grace_ends.items() if end <= self._now),
-        )
+        workers = frozenset(self._workers)
+        silent = frozenset(self._silent)
+        busy = frozenset(self._runs[run].worker for run in self._under_way)
+        past_grace = frozenset(name for name, end in self._grace_ends.items() if end <= self._now)
+
         for task in self._tasks.values():
-            if task.guesses and not task.may_repeat:
-                passed = frozenset(guess.due for guess in task.guesses if guess.due <= self._now)
-                causes = Causes(
-                    *shared, passed | {-math.inf}, task.retries_begun, task.call.unloadable
-                )
-                if task.closed_under != (task.guesses, causes):
-                    task.guesses = _after_hidden_steps(self._model, task.guesses, causes)
-                    task.closed_under = task.guesses, causes
+            if not task.guesses or task.may_repeat:
+                continue
+            passed = frozenset(guess.due for guess in task.guesses if guess.due <= self._now)
+            causes = Causes(
+                workers,
+                silent,
+                busy,
+                past_grace,
+                times_passed=passed | {-math.inf},  # A hidden step may make the task due at once.
+                retries=task.retries_begun,
+                unloadable=task.call.unloadable,
+            )
+            if task.closed_under != (task.guesses, causes):
+                task.guesses = _after_hidden_steps(self._model, task.guesses, causes)
+                task.closed_under = task.guesses, causes
 
     def _take(self, event: Event) -> None:
         """Apply an event to the possible states of the tasks, or raise Rejected."""
         match event:
             case ev.Time(now):
-                if now < self._now:  # A delay counts from the moment at which it is stored.
-                    jump = self._now - now
-                    self._change(
-                        lambda guess: guess._replace(due=guess.due - jump),
-                        lambda guess: guess.life.run == "failed",
-                    )
-                self._now, self._latest = now, max(now, self._latest)
+                self._set_time(now)
             case ev.Enqueuing():
                 self._enqueuing(event)
             case ev.Enqueued(name, None):
@@ -260,7 +265,7 @@ class Judge:
                 self._retried(self._tasks[name], result)
             case ev.Seen():
                 for name in {*event.dead, *(event.stored or ())}:
-                    self._task(name)
+                    self._task(name)  # This rejects a task that nobody has enqueued.
                 for task in self._tasks.values():
                     self._seen(task, event)
             case ev.Drained():
@@ -271,11 +276,26 @@ class Judge:
             case _:
                 assert_never(event)
 
+    def _set_time(self, now: float) -> None:
+        # A delay counts from the moment at which it is stored. So if the clock goes back between a
+        # failed run and that moment, the retry may be due earlier.
+        if now < self._now:
+            jump = self._now - now
+            self._change(
+                lambda guess: guess._replace(due=guess.due - jump),
+                where=lambda guess: guess.life.run == "failed",
+            )
+        self._now = now
+        self._latest = max(now, self._latest)
+
     def _enqueuing(self, call: ev.Enqueuing) -> None:
         """Begin to track a task. If it will be suppressed, check that another holds its key."""
         initial = Guess(self._model.initial, -math.inf if call.due is None else call.due)
         self._tasks[call.task] = Task(call, frozenset({initial}), self._position)
-        if holder := self._tasks.get(self._suppressors.get(call.task) or ""):
+
+        suppressor = self._suppressors.get(call.task)
+        if suppressor in self._tasks:
+            holder = self._tasks[suppressor]
             reason = f"suppresses {call.task}, although it does not hold that key"
             if call.key is None or holder.call.key != call.key:
                 raise self._rejection(holder, reason)
@@ -289,18 +309,25 @@ class Judge:
             task, lambda guess: guess.life.place != "new", "was acknowledged, but is not stored"
         )
         task.must_run = not task.successes
+        if task.call.key is not None:
+            self._check_key_was_free(task)
+        task.added_at = self._position
+
+    def _check_key_was_free(self, task: Task) -> None:
+        """Check that each task that was added earlier with the same key has given it up."""
         reason = f"still holds its key, so {task.call.task} should have been suppressed"
-        for other in self._tasks.values() if task.call.key is not None else ():
-            if other.call.key != task.call.key or other.added_at == math.inf:
+        for other in self._tasks.values():
+            was_added = other.added_at < math.inf
+            if other.call.key != task.call.key or not was_added:
                 continue
             # If the two calls overlap, either of the tasks may have been the first.
             if other.added_at < task.began_at or all(guess.life.holdsKey for guess in task.guesses):
                 self._keep(other, lambda guess: not guess.life.holdsKey, reason)
-        task.added_at = self._position
 
     def _not_added(self, task: Task) -> None:
         self._keep(task, lambda guess: guess.life.place == "new", "was not added, but it has run")
-        task.guesses, task.may_repeat = frozenset(), False
+        task.guesses = frozenset()
+        task.may_repeat = False
 
     def _began(self, run: ev.Began) -> None:
         """Check that the task may begin this run, and take the step BeginRun."""
@@ -313,6 +340,8 @@ class Judge:
             return
         if not task.guesses:
             raise self._rejection(task, "runs, although it was not added")
+
+        # The conditions are checked one by one, so that a rejection can name the one that fails.
         self._keep(task, lambda guess: guess.life.place != "gone", "runs again without a cause")
         self._keep(
             task,
@@ -355,19 +384,27 @@ class Judge:
         run = self._runs[end.run]
         task = self._tasks[run.task]
         self._under_way.discard(end.run)
-        action, due = "RunSucceeds", -math.inf
+
+        due = -math.inf
         if not end.failed:
-            task.must_run, task.successes = False, task.successes + 1
+            action = "RunSucceeds"
+            task.must_run = False
+            task.successes += 1
         elif end.retry_in is None or run.attempt > task.call.max_retries:
             action = "RunFailsLast"
         else:
-            action, due = "RunFails", self._now + end.retry_in if end.retry_in else -math.inf
-        task.guesses = frozenset(
-            guess._replace(life=self._step(guess, action)[0], due=due, run=None)
-            if guess.run == end.run
-            else guess
-            for guess in task.guesses
-        )
+            action = "RunFails"
+            if end.retry_in:
+                due = self._now + end.retry_in
+
+        guesses = set()
+        for guess in task.guesses:
+            if guess.run == end.run:
+                life = self._step(guess, action)[0]
+                guesses.add(guess._replace(life=life, due=due, run=None))
+            else:
+                guesses.add(guess)
+        task.guesses = frozenset(guesses)
 
     def _retrying(self, task: Task) -> None:
         """Record that a call of `retry_dead` begins, and whether it may duplicate the task."""
@@ -375,6 +412,7 @@ class Judge:
             task.was_dead = all(guess.life.dead != "no" for guess in task.guesses)
             task.successes_before_retry = task.successes
         task.retries_begun += 1
+
         # A disk gets two copies from two callers, or if the task has not left the log yet.
         is_in_both = any(
             guess.life.dead == "early" and (guess.at_risk or guess.life.run != "exhausted")
@@ -391,9 +429,12 @@ class Judge:
                 task, lambda guess: guess.revivals > 0, "was retried, although it was not dead"
             )
         elif result == "not dead" and task.was_dead:
+            # Only an overlapping call can have revived it first.
             self._keep(task, lambda guess: guess.revivals > 0 and task.retries_begun > 1, "is dead")
         elif result == "unknown" and not self._rules.atomic:
             task.may_repeat = True
+
+        # The counts begin again when the last of the overlapping calls has ended.
         task.retries_ended += 1
         if task.retries_ended == task.retries_begun:
             task.retries_begun = task.retries_ended = 0
@@ -409,6 +450,7 @@ class Judge:
             return
         if not task.guesses and (is_stored or name in seen.dead):
             raise self._rejection(task, "is stored, although it was not added")
+
         if name in seen.dead:
             self._keep(task, lambda guess: guess.life.dead != "no", "is dead without a cause")
             attempts = seen.dead[name] % self._model.modulus
@@ -421,6 +463,7 @@ class Judge:
             self._keep(
                 task, lambda guess: guess.life.dead == "no", "is missing from the dead tasks"
             )
+
         if is_stored is not None:
             reason = "should have left the store" if is_stored else "is lost"
             self._keep(
@@ -472,6 +515,7 @@ class Judge:
                 now = event.now
             elif getattr(subject, "task", name) == name or position == self._position:
                 lines.append(f"  {position:5}  at {now:.3f}  {str(event)[:200]}")
+
         states = sorted({_describe(guess) for guess in task.guesses})
         lines.append(f"The task could be in these states (at most 12 of {len(states)} are shown):")
         return Rejected(f"Task {name} {reason}.", "\n".join(lines + states[:12]))

@@ -65,22 +65,26 @@ class Model:
 
     def __init__(self, machine: type[SpecMachine], name: str) -> None:
         self.name = name
+
+        # `action` marks each rule with the names of its parameters.
         rules = getmembers(machine, lambda member: hasattr(member, "parameters"))
         self._parameters: dict[str, list[str]] = {rule: method.parameters for rule, method in rules}
         self.rules = list(self._parameters)
-        signatures = {
-            action_of(rule): [
-                machine.sets[parameter] for parameter in parameters if parameter != NEXT_STATE
-            ]
-            for rule, parameters in self._parameters.items()
-        }
+
+        signatures = {}
+        for rule, parameters in self._parameters.items():
+            sets = [machine.sets[parameter] for parameter in parameters if parameter != NEXT_STATE]
+            signatures[action_of(rule)] = sets
         module, self._config = graph.source_of(name)
         self.graph = graph.load(module, self._config, signatures)
         [self.initial] = self.graph.initial
+
         self._call = cache(self._parse)
         self._constants: dict[str, Any] = {}
         self.edges = [[self._edge(*edge) for edge in outgoing] for outgoing in self.graph.edges]
         """The steps that each state allows, including those that change nothing."""
+
+        # A breadth-first search finds the last state and edge of a shortest way to each state.
         self._reached_by: dict[int, tuple[int, Edge]] = {}
         self.states = [self.initial]
         """The states, in the order of their distance from the initial one."""
@@ -112,9 +116,10 @@ class Model:
         return way[::-1]
 
     def _edge(self, label: str, target: int) -> Edge:
-        rule, given = self._call(label)
-        names_target = NEXT_STATE in self._parameters[rule]
-        return Edge(rule, given | {NEXT_STATE: target} if names_target else given, target)
+        rule, arguments = self._call(label)
+        if NEXT_STATE in self._parameters[rule]:
+            arguments = arguments | {NEXT_STATE: target}
+        return Edge(rule, arguments, target)
 
     def _parse(self, label: str) -> tuple[str, dict[str, Any]]:
         """Return the rule and the keyword arguments that the label of an edge stands for."""
@@ -174,11 +179,14 @@ def action(method: Rule) -> Rule:
         if not fitting:  # Each argument is allowed, but not this combination of them.
             reject()
         assert len(fitting) == 1, f"{method.__name__} needs a parameter that decides what follows"
-        self.taken.append(fitting[0])
-        self.before, self.state = self.state, State(self.model.graph, fitting[0].target)
+
+        [edge] = fitting
+        self.taken.append(edge)
+        self.before = self.state
+        self.state = State(self.model.graph, edge.target)
         method(self, **arguments)
 
-    vars(follow_edge)["parameters"] = parameters
+    vars(follow_edge)["parameters"] = parameters  # `Model` finds the rules by this attribute.
     as_rule: Callable[[Rule], Rule] = stateful.rule(**strategies)
     return stateful.precondition(lambda self: bool(edges(self)))(as_rule(follow_edge))
 
@@ -191,7 +199,8 @@ def _ways(draw: st.DrawFn) -> list[Edge]:
     model: Model = draw(st.runner()).model
     rule = draw(st.sampled_from(list(model.states_by_rule)))
     state = draw(st.sampled_from(model.states_by_rule[rule]))
-    return [*model.way_to(state), draw(st.sampled_from(model.allowed(state, rule)))][:limit]
+    last = draw(st.sampled_from(model.allowed(state, rule)))
+    return [*model.way_to(state), last][:limit]
 
 
 class SpecMachine(stateful.RuleBasedStateMachine):

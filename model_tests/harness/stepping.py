@@ -43,7 +43,8 @@ class SteppedCall:
     def step(self, error: BaseException | None = None) -> None:
         """Make the next call, or raise `error` in its place, and run until the next stop."""
         assert self.next_call is not None, "the function has ended"
-        self._injected, self._is_running = error, True
+        self._injected = error
+        self._is_running = True
         self._wait()
 
     def _wait(self) -> None:
@@ -52,6 +53,7 @@ class SteppedCall:
         assert not self._is_running, f"the code waits for ever after {self.next_call}"
 
     def _run(self) -> None:
+        """Run the function on its own thread, and keep its result or its error."""
         self._scheduler.current.on_call = self._reach
         try:
             self.result = self._function()
@@ -59,12 +61,14 @@ class SteppedCall:
             raise
         except BaseException as error:
             self.error = error
-        self.next_call, self._is_running = None, False
+        self.next_call = None
+        self._is_running = False
 
     def _reach(self, call: SystemCall) -> None:
         """Wait for `step` if this call is a stop, and raise the error that it injects, if any."""
         if self._stops_at(call):
-            self.next_call, self._is_running = call, False
+            self.next_call = call
+            self._is_running = False
             self._scheduler.wait(lambda: self._is_running)
             if self._injected is not None:
                 raise self._injected
@@ -90,10 +94,12 @@ class SteppingFs:
                 self._paths[result] = arguments[0]
             return result
 
-        setattr(self, name, call)
+        setattr(self, name, call)  # Later lookups then skip `__getattr__`.
         return call
 
     def _path_of(self, name: str, arguments: tuple[Any, ...]) -> str:
+        """Return the path that a call names, directly or by a descriptor, or "" if it has none."""
         if name == "sleep" or not arguments:
             return ""
-        return self._paths[arguments[0]] if isinstance(arguments[0], int) else str(arguments[0])
+        file = arguments[0]
+        return self._paths[file] if isinstance(file, int) else str(file)

@@ -18,6 +18,7 @@ _SIGNATURES = {"Claim": ["Kinds"], "EndRun": ["Outcomes"], "Send": ["Outcomes"]}
 
 @cache
 def _model() -> tuple[graph.Graph, list[dict[str, int]]]:
+    """Return the graph, and for each state a map from the labels of its edges to their targets."""
     signatures = {action: list[str]() for action in _PLAIN.split()} | _SIGNATURES
     states = graph.load(*graph.source_of("OneThread"), signatures)
     return states, [dict(out) for out in states.edges]
@@ -42,9 +43,8 @@ class ThreadLife:
     def take(self, action: str, *arguments: str) -> None:
         """Take a step, or raise Rejected if the specification does not allow it now."""
         if not self.allows(action, *arguments):
-            task, phase = (
-                render(self._graph.value(self._state, name)) for name in ("task", "phase")
-            )
+            task = render(self._graph.value(self._state, "task"))
+            phase = render(self._graph.value(self._state, "phase"))
             step = f"{action}({', '.join(arguments)})" if arguments else action
             reason = f"OneThread.tla does not allow {step} in {self._name}."
             raise Rejected(reason, f"task = {task}\nphase = {phase}")

@@ -31,7 +31,9 @@ class Difference(AssertionError):
     """The code has differed from the specification, or raised an error, in the last of `steps`."""
 
     def __init__(self, error: BaseException, steps: list[Edge]) -> None:
-        super().__init__("\n  ".join([f"{_describe(error)}\nThe steps were:", *map(repr, steps)]))
+        lines = [_describe(error), "The steps were:"]
+        lines += [f"  {step!r}" for step in steps]
+        super().__init__("\n".join(lines))
         self.steps = steps
         self.__cause__ = error
 
@@ -51,13 +53,17 @@ def walk_every_edge(
     Several processes can divide the paths, each with its own number `shard` out of `shards`. An
     edge counts for the process that has the first path with it.
     """
-    model, checked, own = load(machine, name), set[Edge](), set[Edge]()
+    model = load(machine, name)
+    checked: set[Edge] = set()  # Some process checks the invariants after each of these edges.
+    own: set[Edge] = set()
+
     for seed, path in enumerate(paths(model)):
         if seed % shards != shard:
             checked.update(path)
             continue
         own.update(edge for edge in path if edge not in checked)
-        if found := follow(machine(model), path, Random(seed), checked):
+        found = follow(machine(model), path, Random(seed), checked)
+        if found:
             raise _first_difference(machine, model, found, seed)
     return _coverage(model, own)
 
@@ -73,8 +79,10 @@ def _first_difference(
     found = follow(machine(model), found.steps, Random(seed)) or found
     if len(found.steps) < 2:
         return found
+
     *_, previous, last = found.steps
-    return follow(machine(model), [*model.way_to(previous.target), last], Random(seed)) or found
+    shortest = [*model.way_to(previous.target), last]
+    return follow(machine(model), shortest, Random(seed)) or found
 
 
 def follow(
@@ -103,29 +111,45 @@ def follow(
 
 def paths(model: Model) -> Iterator[list[Edge]]:
     """Yield paths from the initial state that together contain every edge."""
-    # A path takes the edges that stay in a state before it leaves that state.
+    # Edges are taken from the end of each list, so those that stay in a state go before the others.
     untried = [
-        sorted(reversed(out), key=lambda edge: edge.target == state)
+        sorted(out[::-1], key=lambda edge: edge.target == state)
         for state, out in enumerate(model.edges)
     ]
+
     for first in model.states:
         while untried[first]:
-            path, state = model.way_to(first), first
-            end = len(path) + STEPS_MAX
-            while len(path) < end and (detour := _detour(model, state, untried)) is not None:
-                state = detour[-1].target if detour else state
-                path += [*detour, untried[state].pop()]
-                state = path[-1].target
-            yield path
+            yield _path_through(model, first, untried)
+
+
+def _path_through(model: Model, state: int, untried: list[list[Edge]]) -> list[Edge]:
+    """Return a path to `state` that goes on along new edges, which it removes from `untried`."""
+    path = model.way_to(state)
+    length_max = len(path) + STEPS_MAX
+    while len(path) < length_max:
+        detour = _detour(model, state, untried)
+        if detour is None:
+            break
+        if detour:
+            path += detour
+            state = detour[-1].target
+
+        edge = untried[state].pop()
+        path.append(edge)
+        state = edge.target
+    return path
 
 
 def _detour(model: Model, state: int, untried: list[list[Edge]]) -> list[Edge] | None:
     """Return a shortest way to a state that has untried edges, or None if there is none near."""
     ways: dict[int, list[Edge]] = {state: []}
-    for near in (found := [state]):
+    found = [state]
+    for near in found:  # The list grows meanwhile, which makes this a breadth-first search.
         if untried[near]:
             return ways[near]
-        for edge in model.edges[near] if len(ways[near]) < DETOUR_MAX else ():
+        if len(ways[near]) >= DETOUR_MAX:
+            continue
+        for edge in model.edges[near]:
             if edge.target not in ways:
                 ways[edge.target] = [*ways[near], edge]
                 found.append(edge.target)
@@ -145,7 +169,8 @@ def run_examples(
 
     The machine of each example is appended to `runs`.
     """
-    model, instances = load(machine, name), [] if runs is None else runs
+    model = load(machine, name)
+    instances = [] if runs is None else runs
 
     def new_machine() -> SpecMachine:
         instances.append(machine(model))

@@ -23,7 +23,7 @@ def test_the_lessons_are_listed(capsys: pytest.CaptureFixture[str]) -> None:
 
 
 @pytest.mark.parametrize(
-    "words, code, told",
+    ("words", "code", "told"),
     [
         (["explain", "gost-inode"], ExitCode.USAGE, "did you mean ghost-inode?"),
         (["explain"], ExitCode.USAGE, "name a lesson"),

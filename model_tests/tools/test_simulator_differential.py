@@ -49,8 +49,18 @@ CALLS = st.one_of(
 )
 
 WITH_FD = frozenset(
-    ("close", "read", "append", "overwrite", "truncate", "fsync", "status", "is_named")
-    + ("try_lock", "unlock")
+    (
+        "close",
+        "read",
+        "append",
+        "overwrite",
+        "truncate",
+        "fsync",
+        "status",
+        "is_named",
+        "try_lock",
+        "unlock",
+    )
 )
 
 

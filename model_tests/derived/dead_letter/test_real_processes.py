@@ -74,7 +74,10 @@ class RealProcess:
 
 
 class Recording:
-    """A driver that starts, uses and kills three workers in a seeded random order."""
+    """A driver that starts, uses and kills three workers in a seeded random order.
+
+    Each worker has one thread, so its caller in the specification is `(worker, 1)`.
+    """
 
     def __init__(self, directory: Path) -> None:
         self.processes: dict[str, RealProcess] = {}
@@ -91,12 +94,14 @@ class Recording:
         if process.next_step is None and not process.has_started:
             process.send("Start")
             return self._event("Start", (worker, 1))
-        if self._random.random() < KILL_PROBABILITY.get(
-            process.next_step or "", USUAL_KILL_PROBABILITY
-        ):
+
+        step = process.next_step
+        kill_probability = KILL_PROBABILITY.get(step or "", USUAL_KILL_PROBABILITY)
+        if self._random.random() < kill_probability:
             return self._kill(worker)
-        if (step := process.next_step) is None:
+        if step is None:
             return self._call(worker)
+
         process.send("Step")
         process.has_started |= step == "TakeOver"
         return self._event("TimeOut" if process.timed_out else step, (worker, 1))
@@ -116,13 +121,13 @@ class Recording:
 
     def _kill(self, worker: str) -> Event:
         process = self.processes.pop(worker)
-        is_in_write = process.next_step == "Write"
-        if is_in_write:
-            process.send("WriteHalf")
+        if process.next_step != "Write":
+            process.kill()
+            return self._event("Kill", worker)
+
+        process.send("WriteHalf")
         process.kill()
-        return (
-            self._event("KillInWrite", (worker, 1)) if is_in_write else self._event("Kill", worker)
-        )
+        return self._event("KillInWrite", (worker, 1))
 
     def _event(self, action: str, *arguments: object) -> Event:
         logs = [waiting_tasks(path.read_bytes()) for path in self._directory.glob(f"{LOG}*")]

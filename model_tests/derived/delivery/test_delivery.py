@@ -84,11 +84,14 @@ class Delivery(SpecMachine):
 
     @action
     def read_segment(self) -> None:
-        me, self.torn = self.state["me"], None
+        me = self.state["me"]
+        self.torn = None
         if me["segs"]:
             name = f"gen{me['gen']}seg{me['segs']}"
-            valid = sum(map(len, self.written[_inodes(self.state)[name]][: 2 * me["last"]]))
-            if rest := len(self._specified_files()[file_name(name)]) - valid:
+            cells = self.written[_inodes(self.state)[name]]
+            valid = sum(map(len, cells[: 2 * me["last"]]))  # Each whole record has two cells.
+            rest = len(self._specified_files()[file_name(name)]) - valid
+            if rest:
                 self.torn = Truncation(f"{STORE}/{file_name(name)}", valid, rest)
         self._read()
 
@@ -102,10 +105,12 @@ class Delivery(SpecMachine):
     @action
     def create_segment(self, out: str, next_state: int) -> None:
         me = self.state["me"]
-        if self.before["pc"] == "copy.CreateSegment":
-            return self._step("open", file_name(f"gen{me['new']}seg{me['n']}"), out)
-        self._begin_change_that_needs_room()
-        self._step("open", file_name(f"gen{me['gen']}seg{self.before['me']['segs'] + 1}"), out)
+        if self.before["pc"] == "copy.CreateSegment":  # A compaction fills the next generation.
+            name = f"gen{me['new']}seg{me['n']}"
+        else:
+            self._begin_change_that_needs_room()
+            name = f"gen{me['gen']}seg{self.before['me']['segs'] + 1}"
+        self._step("open", file_name(name), out)
 
     @action
     def append_event(self, item: int, to: str, write: str) -> None:
@@ -229,12 +234,14 @@ class Delivery(SpecMachine):
     def memory_matches(self) -> None:
         if self.state["pc"] != "idle":
             return
-        me, stats = self.state["me"], self.queue.stats()
+        me = self.state["me"]
+        stats = self.queue.stats()
         items = self.system.consumer.states(self.queue)
         items |= {view.sequence: REASONS[view.reason] for view in self.queue.items() if view.reason}
         wanted = {number: st for number, st in enumerate(me["st"], 1) if st != "absent"}
         assert items == wanted, f"the items are {items}"
         assert all(self.queue.read(n).payload == b"%d" % n for n in items), "a payload differs"
+
         assert stats["sequence_high"] == me["high"], "the highest number differs"
         assert (stats["generation"], stats["segments"]) == (me["gen"], me["segs"]), "log differs"
         assert self.queue.truncation == self.torn, f"the truncation is {self.queue.truncation}"
@@ -262,7 +269,8 @@ class Delivery(SpecMachine):
         if edge.arguments["out"] != "ok":  # The specification forgets a change that fails at once.
             others = self.model.allowed(self.before.number, edge.rule)
             edge = self.random.choice([other for other in others if other.arguments["out"] == "ok"])
-        self._begin_change(*State(self.model.graph, edge.target)["me"]["ev"])
+        item, to = State(self.model.graph, edge.target)["me"]["ev"]
+        self._begin_change(item, to)
 
     def _begin_change(self, item: int, to: str) -> None:
         """Begin the call that moves an item to the state `to`."""
@@ -283,16 +291,26 @@ class Delivery(SpecMachine):
 
     def _write(self, role: str, out: str) -> None:
         """Let the queue append to a file. An interrupted write stores one cell or none."""
-        file, inode = self._file_of(role), self.before["fs"]["fd"][role]
+        file = self._file_of(role)
+        inode = self.before["fs"]["fd"][role]
         self._expect("append", file)
-        assert (call := self.system.next_call)
-        old, new = (state["fs"]["ino"][inode - 1]["mem"] for state in (self.before, self.state))
-        cells = self.system.cells(call)[: None if out == "ok" else len(new) - len(old)]
+        call = self.system.next_call
+        assert call is not None
+
+        # These are the file's cells in the specification, before and after this step.
+        old = self.before["fs"]["ino"][inode - 1]["mem"]
+        new = self.state["fs"]["ino"][inode - 1]["mem"]
+        cells = self.system.cells(call)
+        if out != "ok":
+            cells = cells[: len(new) - len(old)]
         names = [name for name, _ in cells]
         assert (*old, *names) == new, f"the queue writes {names} in place of {new[len(old) :]}"
         self.written[inode][len(old) :] = [data for _, data in cells]
+
         if out in ("part", "killed"):
-            self.system.process.fs.append(call.arguments[0], cells[0][1])
+            fd = call.arguments[0]
+            _, first_cell = cells[0]
+            self.system.process.fs.append(fd, first_cell)
         if out != "killed":
             self._step("append", file, out)
 
@@ -305,19 +323,23 @@ class Delivery(SpecMachine):
     def _step(self, name: str, file: str, out: str = "ok") -> None:
         """Make the next system call or inject an error, and check how the queue's call ends."""
         self._expect(name, file)
-        call, pc = self.system.call, self.state["pc"]
+        call = self.system.call
+        pc = self.state["pc"]
         assert call is not None
         call.step(None if out == "ok" else OSError(errno.EIO, "injected"))
         if call.next_call is not None:
             is_opening = file == LOCK and self.before["pc"] == "poisoned"
             assert pc not in BETWEEN_CALLS or is_opening, f"the call goes on where it is {pc}"
             return
+
         error = call.error
         wanted = {"poisoned": StorageError, "corrupt": DeliveryCorrupt}.get(pc, type(None))
         ended = f"the call ends with {error!r} where it is {pc}"
         assert pc in BETWEEN_CALLS and isinstance(error, wanted), ended
         if isinstance(error, StorageError) and self.system.queue:
             assert not error.definite, "the error says that nothing has happened"
+
+        # The process ends after a close, and after an open that has failed.
         if pc == "down" or not self.system.queue:
             assert not self.system.process.fs.open_descriptors(), "a file stays open"
             self.system.kill()
@@ -349,6 +371,7 @@ def _inodes(state: State) -> dict[str, int]:
 
 
 def _cells(state: State, name: str) -> Any:
+    """Return the cells of a file as programs see them. TLA+ numbers the inodes from 1."""
     return state["fs"]["ino"][state["fs"]["dir"][name] - 1]["mem"]
 
 

@@ -151,13 +151,15 @@ class DeliveryLeases(SpecMachine):
             with pytest.raises(StorageError):
                 self.queue.recover()
         if not has_recovered or self.random.randrange(2):
-            self.random.choice([self.queue.close, self.fs.kill, self._cut_power])()
+            end_process = self.random.choice([self.queue.close, self.fs.kill, self._cut_power])
+            end_process()
             if self.random.randrange(4) == 3:
                 self._try_small_limits()
             self._open()
 
     def _cut_power(self) -> None:
-        crash, directory = Moment(self.host.machine.disk), self.host.machine.directory
+        crash = Moment(self.host.machine.disk)
+        directory = self.host.machine.directory
         assert STORE[1:] in crash.durable_entries(directory("/").number), "the directory is lost"
         entries = crash.durable_entries(directory(STORE).number)
         self.host.power_cut({name: crash.durable_content(inode) for name, inode in entries.items()})
@@ -169,7 +171,7 @@ class DeliveryLeases(SpecMachine):
             {"max_segments": 1, "segment_bytes": 64 * count + 59},
             {"max_items": count - 1},
         ]
-        for limit in too_small[:count]:
+        for limit in too_small[:count]:  # The first needs one stored item, and the second two.
             with pytest.raises(DeliveryLimits):
                 DeliveryQueue(
                     STORE, **self.limits | limit, clock=self._clock, fs=self.host.start().fs
@@ -216,21 +218,25 @@ class DeliveryLeases(SpecMachine):
             if item["st"] not in ("absent", "acked")
         ]
         assert list(views) == live, f"the queue has the items {list(views)}"
+
         for number, view in views.items():
             item = self._item(number)
             until = self._ms(item["until"]) if item["attempt"] else 0
             wanted = item["attempt"], until, self.reasons.get(number, "")
             assert (view.attempts, view.until_ms, view.reason) == wanted, f"an item is {view}"
-            states = (
-                ("quarantined",) if item["st"] == "quarantined" else ("available", HELD[item["st"]])
-            )
-            assert view.state in states, f"an item is {view}"
+            if item["st"] == "quarantined":
+                assert view.state == "quarantined", f"an item is {view}"
+            else:
+                assert view.state in ("available", HELD[item["st"]]), f"an item is {view}"
             assert self.queue.read(number).payload == self.payloads[number], "a payload differs"
+
         for number, item in enumerate(self.state["item"], 1):
             if gone := {"absent": Result.NOT_FOUND, "acked": Result.ALREADY_DONE}.get(item["st"]):
                 assert self.queue.read(number) == Payload(gone), f"read is not {gone.name}"
                 assert self.queue.ack(number) is gone, f"ack is not {gone.name}"
-        counts, stats = Counter(view.state for view in views.values()), self.queue.stats()
+
+        counts = Counter(view.state for view in views.values())
+        stats = self.queue.stats()
         for state in ("available", "leased", "delayed", "quarantined"):
             assert stats[f"items_{state}"] == counts[state], f"the counter items_{state} differs"
 
@@ -251,14 +257,22 @@ class DeliveryLeases(SpecMachine):
         """Check that the queue rejects each call of a consumer for which the graph has no edge."""
         if self.state["poisoned"]:
             return
-        edges = self.allowed("ack")
-        allowed = {tuple(edge.arguments.values())[1:] for edge in edges}
+
+        # A call is an item, a receipt, and whether the consumer shows that receipt.
+        acks = [edge.arguments for edge in self.allowed("ack")]
+        allowed = {(ack["item"], ack["receipt"], ack["is_shown"]) for ack in acks}
         claims = {claim for held in self.state["holds"].values() for claim in held}
         calls = {(*claim, is_shown) for claim in claims for is_shown in (False, True)}
+
         for number, receipt, is_shown in sorted(calls - allowed):
-            item, shown = self._item(number), receipt if is_shown else None
-            wanted = Result.NOT_CLAIMED if shown in (None, item["attempt"]) else Result.CLAIM_LOST
-            wanted = Result.ALREADY_DONE if item["st"] in ("acked", "quarantined") else wanted
+            item = self._item(number)
+            shown = receipt if is_shown else None
+            if item["st"] in ("acked", "quarantined"):
+                wanted = Result.ALREADY_DONE
+            elif shown in (None, item["attempt"]):
+                wanted = Result.NOT_CLAIMED
+            else:
+                wanted = Result.CLAIM_LOST
             assert self.queue.retry(number, 0, shown) is wanted, f"retry is not {wanted.name}"
             assert self.queue.ack(number, shown) is wanted, f"ack is not {wanted.name}"
             assert self.queue.quarantine(number, "late", shown) is wanted, "a reason is replaced"

@@ -50,7 +50,8 @@ class DeliverySpace(SpecMachine):
 
     @action
     def enqueue(self, size: int) -> None:
-        number, payload = len(self.payloads) + 1, self.random.randbytes(size)
+        number = len(self.payloads) + 1
+        payload = self.random.randbytes(size)
         self.payloads[number] = payload
         enqueued = self.queue.enqueue(payload)
         assert enqueued == Enqueued(Result.OK, number), f"a payload that has room gets {enqueued}"
@@ -80,7 +81,8 @@ class DeliverySpace(SpecMachine):
 
     @invariant()
     def items_match(self) -> None:
-        views, states = self.queue.items(), self.consumer.states(self.queue)
+        views = self.queue.items()
+        states = self.consumer.states(self.queue)
         items = [(view.payload_bytes, states[view.sequence], len(view.reason)) for view in views]
         wanted = [(item["size"], item["st"], item["reason"]) for item in self.state["items"]]
         assert items == wanted, f"the items are {items}"

@@ -63,7 +63,8 @@ QUIET_S = 3 * LEASE_S  # Without a claim for this long, no task is left that cou
 
 def seconds(minimum: float = 0, maximum: float = SECONDS_MAX) -> st.SearchStrategy[float]:
     """Generate tenths of a second, so that events still coincide. Short times come more often."""
-    tenths, span = round(10 * minimum), round(10 * (maximum - minimum))
+    tenths = round(10 * minimum)
+    span = round(10 * (maximum - minimum))
     shares = st.integers(0, span).flatmap(lambda longest: st.integers(longest // 2, longest))
     return shares.map(lambda share: (tenths + share) / 10)
 
@@ -316,8 +317,12 @@ class QueueMachine(RuleBasedStateMachine):
     def _drain(self) -> None:
         """Keep a worker running until nothing is left to do. Start one if none is running."""
         world, scheduler = self.world, self.world.scheduler
+
+        # A clock that was set back would keep tasks from becoming due.
         if scheduler.clock_error < world.highest_clock_error:
             world.set_clock(world.highest_clock_error - scheduler.clock_error)
+
+        # The wait ends early after QUIET_S without work. `since` is when that count last restarted.
         began = since = max(scheduler.now, world.trouble_ends_at)
         began += 0 if world.storage.is_shared else 3.0  # A process may have a second copy.
         while scheduler.now < began or world.checks.stored or world.has_callers():
@@ -328,10 +333,12 @@ class QueueMachine(RuleBasedStateMachine):
                 break
             enough = 600 + 2 * SECONDS_MAX * len(world.tasks)
             assert scheduler.now < began + enough, "the work never ends"
+
             for node in () if world.storage.is_shared else world.nodes:
                 if node.session is None and not node.is_closing and not node.calls_under_way:
                     node.spawn(node.close)  # A process keeps its tasks until it ends.
                     since = max(since, scheduler.now)
+
             # Starting a process may kill another. That must not interrupt a run, because some tasks
             # cannot count their crashes.
             would_kill = world.storage.is_for_one_process and any(
@@ -369,10 +376,12 @@ class QueueMachine(RuleBasedStateMachine):
     def _run_threads(self, run_for: float, traps: Sequence[Trap] = ()) -> None:
         """Set the traps, and let the threads run for as long as `run_for` says."""
         for trap in traps:
+            # A trap that skips more seams than a call passes would seldom fire.
             is_inside = "inside" in trap.seam
             steps = self.world.storage.seams_in_a_call if is_inside else 2
             if self.allows(trap.fault):
                 self.world.traps.append(replace(trap, skip=trap.skip % steps))
+
         if isinstance(run_for, int):
             self.world.take_steps(run_for)
         else:

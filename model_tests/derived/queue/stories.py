@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from itertools import cycle, islice
 from random import Random
+from typing import NamedTuple
 
 from lychgate.queue.policy import Limits
 from model_tests.derived.queue.machine import FAULTS, QueueMachine
@@ -20,14 +21,24 @@ from model_tests.derived.queue.support.storages import LEASE_S
 from model_tests.derived.queue.support.world import Settings, Trap
 
 Story = Callable[[QueueMachine], None]
-STORIES: dict[str, tuple[Story, Limits, int]] = {}
+
+
+class Setup(NamedTuple):
+    """A story, the limits of its queue, and how many workers run when it begins."""
+
+    story: Story
+    limits: Limits
+    workers: int
+
+
+STORIES: dict[str, Setup] = {}
 
 
 def story(workers: int, limits: Limits) -> Callable[[Story], Story]:
     """Register a story that begins with this many running workers and with these limits."""
 
     def declare(function: Story) -> Story:
-        STORIES[function.__name__] = function, limits, workers
+        STORIES[function.__name__] = Setup(function, limits, workers)
         return function
 
     return declare
@@ -51,9 +62,12 @@ def draw_options(
     machine: QueueMachine, delay: float | None = None, key: str | None = None
 ) -> EnqueueOptions:
     """Return options with this delay and this key, for a way to enqueue that varies."""
-    random, has_transactions = machine.world.scheduler.random, machine.storage == "sqlite"
+    random = machine.world.scheduler.random
+    has_transactions = machine.storage == "sqlite"
     commits = True if has_transactions and random.random() < 0.2 else None
-    return EnqueueOptions(delay, random.randrange(4), key, commits, random.random() < 0.8)
+    delay_form = random.randrange(4)
+    is_batch = random.random() < 0.8
+    return EnqueueOptions(delay, delay_form, key, commits, is_batch)
 
 
 @story(2, Limits(concurrency=1))
@@ -278,11 +292,11 @@ def sweep(name: str, storage: str, times: int, seed: int = 0) -> None:
     random = Random(f"{name} {storage} {seed}")
     seams = run_story(name, storage, random, [])
     kinds = random.sample(sorted(set(seams)), len(set(seams)))
+
     for run, seam in enumerate(islice(cycle(kinds), times)):
         fault = random.choice(["error", "error", "error", "stall", "stall", *FAULTS])
-        trap = Trap(
-            seam, random.randrange(seams.count(seam)), fault, random.uniform(0, 3 * LEASE_S)
-        )
+        skip = random.randrange(seams.count(seam))
+        trap = Trap(seam, skip, fault, seconds=random.uniform(0, 3 * LEASE_S))
         try:
             run_story(name, storage, random, [trap])
         except AssertionError as failure:

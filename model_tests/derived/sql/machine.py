@@ -15,7 +15,7 @@ from collections import defaultdict
 from collections.abc import Callable, Mapping
 from functools import cache, partial
 from random import Random
-from typing import Any, ClassVar
+from typing import Any, ClassVar, NamedTuple
 from unittest import mock
 
 import pytest
@@ -43,6 +43,8 @@ from model_tests.harness.disk_files import CODECS, text
 from model_tests.harness.spec_machine import SpecMachine, State, action
 
 Thread = tuple[str, int]
+"""A worker, and the number of one of its threads."""
+
 NO_SLOT = ("nobody", 0)
 SETS_OF_OPTIONS = 8
 TICK_S = 10_000
@@ -53,6 +55,17 @@ OUTCOMES: Mapping[str, Outcome] = {
     "GiveBack": GiveBack("GiveBack"),
     "DeadLetter": DeadLetter("DeadLetter", ValueError("text"), "class", 3),
 }
+
+
+class TaskRow(NamedTuple):
+    """A row of the table of tasks, in the terms of Sql.tla."""
+
+    task: int
+    slot: Thread
+    token: int
+    interrupted: bool
+    has_key: bool
+    data: bytes
 
 
 class NoAnswer(Exception):
@@ -164,7 +177,8 @@ class SqlStore(SpecMachine):
 
         A call in Sql.tla has one task. A call with several must do the same for each of them.
         """
-        backend, random = self.backend, Random(self.random.getrandbits(16))
+        backend = self.backend
+        random = Random(self.random.getrandbits(16))
         ids = [f"other {number}." for number in range(random.randint(1, 6))]
         receipts = self.store.put([NewTask(task_id, task_id) for task_id in ids])
         assert receipts == ids, f"the receipts of a batch are {receipts}"
@@ -237,11 +251,12 @@ class SqlStore(SpecMachine):
         counted = self.backend.stats().get("tasks_orphaned", 0)
         pause = self.call(partial(self.store.heartbeat, worker))
         before, after = rows_of(self.before), rows_of(self.state)
+        # A heartbeat changes the slot of a row only when its sweep frees that claim.
         counted += sum(row["slot"] != after[task]["slot"] for task, row in before.items())
         assert self.backend.stats().get("tasks_orphaned", 0) == counted, "tasks_orphaned is wrong"
-        assert pause == self.options["heartbeat_interval"], (
-            f"the next heartbeat comes after {pause} s"
-        )
+
+        interval = self.options["heartbeat_interval"]
+        assert pause == interval, f"the next heartbeat comes after {pause} s"
 
     @action
     def leave(self, worker: str) -> None:
@@ -297,48 +312,65 @@ class SqlStore(SpecMachine):
     @invariant()
     def operators_see_the_tables(self) -> None:
         random = self.random_for_check()
-        stored, limit = len(rows_of(self.state)), random.randint(1, 3)
+        stored = len(rows_of(self.state))
+        limit = random.randint(1, 3)
         assert self.backend.depth()[:2] == (stored, stored), "depth is wrong"
         assert self.store.backlog(limit) == min(stored, limit), "the backlog is wrong"
+
         dead = self.backend.list_dead_tasks()
         for task in self.model.constant("Tasks"):
             listed = [record for record in dead if record.task_id == self.id_of(task)]
             found = self.backend.find_dead_task(self.id_of(task))
             assert listed == ([found] if found else []), "find_dead_task and the list disagree"
-            expected = [("DeadLetter", "ValueError", "text", "class", 3)]
-            is_dead = task in self.state["db"]["dead"]
-            assert [*map(_fields, listed)] == expected * is_dead, f"the dead tasks are {dead}"
-        assert [record.task_id for record in dead[: len(self.others)]] == self.others, (
-            "the list differs"
-        )
-        size, offset = (random.randint(0, len(dead)) for _ in range(2))
+            expected = []
+            if task in self.state["db"]["dead"]:
+                expected.append(("DeadLetter", "ValueError", "text", "class", 3))  # See OUTCOMES.
+            assert [*map(_fields, listed)] == expected, f"the dead tasks are {dead}"
+
+        oldest = [record.task_id for record in dead[: len(self.others)]]
+        assert oldest == self.others, "the list differs"
+        size = random.randint(0, len(dead))
+        offset = random.randint(0, len(dead))
         assert self.backend.list_dead_tasks(size, offset) == dead[offset:][:size], "a page is wrong"
 
     def compare_tables(self, state: State) -> None:
         """Check that the tables have the tasks and the dead tasks of this state."""
+        found = self.stored_rows()
+        expected = self.specified_rows(state)
+        assert found == expected, f"the tasks differ: {found} are stored, and not {expected}"
+
+        dead_ids = self.read("SELECT task_id FROM lychgate_dead_tasks")
+        dead = [_number_of(task_id) for (task_id,) in dead_ids if task_id not in self.others]
+        assert sorted(dead) == sorted(state["db"]["dead"]), "the dead tasks differ"
+
+    def stored_rows(self) -> list[TaskRow]:
+        """Return the rows of the real table, in the order in which they became due."""
         columns = "id, owner_id, slot, token, interruptions, task_key, serialized_task"
         select = f"SELECT {columns} FROM lychgate_tasks ORDER BY due_at, id"
-        found = [
-            (
-                int(task[-1]),
-                (self.worker_of(owner), slot or 1) if owner else NO_SLOT,
-                token,
-                count > 0,
-                bool(key),
-                data,
+        rows = []
+        for task_id, owner, thread, token, interruptions, key, data in self.read(select):
+            # A caller without a queue has no numbered threads, and counts as thread 1.
+            slot = (self.worker_of(owner), thread or 1) if owner else NO_SLOT
+            task = _number_of(task_id)
+            rows.append(TaskRow(task, slot, token, interruptions > 0, bool(key), data))
+        return rows
+
+    def specified_rows(self, state: State) -> list[TaskRow]:
+        """Return the rows that the table must have in this state, in the same order."""
+        records = rows_of(state)
+        rows = []
+        for task in state["db"]["line"]:
+            record = records[task]
+            row = TaskRow(
+                task,
+                slot=record["slot"],
+                token=record["token"],
+                interrupted=record["interrupted"],
+                has_key=record["hasKey"],
+                data=self.options["codec"].dumps(record["value"]),
             )
-            for task, owner, slot, token, count, key, data in self.read(select)
-        ]
-        rows = rows_of(state)
-        expected = [
-            (task, *(rows[task][field] for field in ("slot", "token", "interrupted", "hasKey")))
-            + (self.options["codec"].dumps(rows[task]["value"]),)
-            for task in state["db"]["line"]
-        ]
-        assert found == expected, f"the tasks differ: {found} are stored, and not {expected}"
-        dead_ids = self.read("SELECT task_id FROM lychgate_dead_tasks")
-        dead = [int(task[-1]) for (task,) in dead_ids if task not in self.others]
-        assert sorted(dead) == sorted(state["db"]["dead"]), "the dead tasks differ"
+            rows.append(row)
+        return rows
 
     def read(self, select: str) -> list[Any]:
         return self.pool.read("test", lambda db: db.rows(select))
@@ -355,7 +387,8 @@ class SqlStore(SpecMachine):
 
     def disturb(self, call: Callable[[], Any]) -> Any:
         """Inject an error before the first write has committed. Repeat the call if it fails."""
-        trouble, position = self.random.choice(TROUBLES), self.draw(0, 10)
+        trouble = self.random.choice(TROUBLES)
+        position = self.draw(0, 10)
         passed: list[Point] = []
 
         def hook(point: Point) -> Trouble | None:
@@ -407,8 +440,10 @@ class SqlStore(SpecMachine):
         key = f"{self.text}key" if task in self.model.constant("Keyed") else None
         holders = [number for number, row in rows_of(self.before).items() if key and row["hasKey"]]
         receipt = put(NewTask(self.id_of(task), "put", key=key))
-        expected = self.id_of([*holders, task][0]), not holders
-        assert (receipt, receipt.added) == expected, f"the receipt is {receipt!r}"
+
+        stored = holders[0] if holders else task
+        assert receipt == self.id_of(stored), f"the receipt is {receipt!r}"
+        assert receipt.added == (not holders), f"the receipt is {receipt!r}"
 
     def id_of(self, task: int) -> str:
         return f"{self.text}{task}"
@@ -429,7 +464,8 @@ class SqlStore(SpecMachine):
 
     def receive(self, slot: Thread, claim: Claim | None) -> None:
         """Check that the thread got the claim that the specification predicts, and remember it."""
-        held, expected = self.state["held"][slot], None
+        held = self.state["held"][slot]
+        expected = None
         if row := rows_of(self.state).get(held["id"]):
             task_id = self.id_of(held["id"])
             expected = Claim(Slot(*slot), task_id, held["token"], row["value"], row["interrupted"])
@@ -439,6 +475,11 @@ class SqlStore(SpecMachine):
 
 def rows_of(state: State) -> dict[Any, Any]:
     return dict(mapping(state["db"]["row"]))
+
+
+def _number_of(task_id: str) -> int:
+    """Return the task of Sql.tla that has this id. No model has more than nine tasks."""
+    return int(task_id[-1])
 
 
 def _fields(dead: DeadTask) -> tuple[object, ...]:

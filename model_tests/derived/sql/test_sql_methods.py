@@ -67,9 +67,9 @@ class SqlMethods(SqlStore):
         """Check the result of `pending_tasks` unless it was lost, and remember the task."""
         if answer == "answered":
             task = self.state["held"][slot]["id"]
-            expected = (
-                [(self.id_of(task), rows_of(self.state)[task]["value"], None)] if task else []
-            )
+            expected = []
+            if task:  # The id 0 means that the claim has found nothing.
+                expected.append((self.id_of(task), rows_of(self.state)[task]["value"], None))
             assert tasks == expected, f"pending_tasks has returned {tasks}"
             self.tasks[slot] = self.id_of(task)
 
@@ -80,7 +80,8 @@ class SqlMethods(SqlStore):
         def end() -> bool:
             if slot not in self.tasks:  # The task has ended, and only the next claim has failed.
                 return False
-            task_id, was_held = self.tasks[slot], True
+            task_id = self.tasks[slot]
+            was_held = True
             try:
                 if outcome == "Done":
                     backend.remove_task(task_id)

@@ -1,4 +1,4 @@
-"""Model-based tests in which real threads take every step of spec/wal/GroupCommit.tla (D14, D41).
+"""Model-based tests in which real threads take every step of spec/wal/GroupCommit.tla.
 
 Each caller submits its own name to the real `GroupCommit`. The store is a list, and the calling
 thread stops before each write and each fsync. The other machines run this class inside `Disk`.

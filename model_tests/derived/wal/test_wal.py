@@ -128,7 +128,8 @@ class Wal(SpecMachine):
 
     @action
     def fail(self, worker: str) -> None:
-        caller, me = self.system.workers[worker], self.before["me"][worker]
+        caller = self.system.workers[worker]
+        me = self.before["me"][worker]
         # A call does not raise if it has done its work and only fails to delete a file.
         # Neither does it raise for an orphan that another worker has deleted.
         is_orphan_gone = me["job"]["orphan"] not in self.state["dir"]["now"]
@@ -163,11 +164,14 @@ class Wal(SpecMachine):
                 assert call is not None, f"{name} returns in place of calling {me['later'][0]}"
             else:
                 assert call == FIRST_CALL.get(step or ""), f"{name} calls {call} in place of {step}"
+
             assert worker.waiting() == me["waiting"], f"{name} has the tasks {worker.waiting()}"
             if call is None:
                 assert worker.wal.needs_rewrite == me["stale"], f"stale of {name} differs"
             log = self.system.path(me["held"][-1]) if me["held"] else None
             assert worker.wal.own_path == log, f"{name} appends to another file"
+
+            # In the specification, the file 0 stands for none.
             opened = {*me["held"], me["job"]["orphan"], me["new"]} - {0}
             unlocked = {me["new"], me["job"]["orphan"] if step == "Claim" else 0}
             assert self.system.locked_by(name) == opened - unlocked, f"the locks of {name} differ"
@@ -194,21 +198,19 @@ class Wal(SpecMachine):
 
     @invariant()
     def added_survives_kill(self) -> None:
-        assert self._acknowledged("added", "synced") <= self._tasks("now"), (
-            "AddedSurvivesKill is violated"
-        )
+        added = self._acknowledged("added", "synced")
+        assert added <= self._tasks("now"), "AddedSurvivesKill is violated"
 
     @invariant()
     def synced_survives_power_cut(self) -> None:
-        assert self._acknowledged("synced") <= self._tasks("least"), (
-            "SyncedSurvivesPowerCut is violated"
-        )
+        synced = self._acknowledged("synced")
+        assert synced <= self._tasks("least"), "SyncedSurvivesPowerCut is violated"
 
     @invariant()
     def removed_stays_away(self) -> None:
-        back = self._acknowledged("removed") & self._tasks("now") | self._acknowledged(
-            "gone"
-        ) & self._tasks("most")
+        back_now = self._acknowledged("removed") & self._tasks("now")
+        back_after_power_cut = self._acknowledged("gone") & self._tasks("most")
+        back = back_now | back_after_power_cut
         assert back <= self.state["twins"], "RemovedStaysAway is violated"
 
     @invariant()

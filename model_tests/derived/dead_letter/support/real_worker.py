@@ -23,7 +23,8 @@ from model_tests.harness.stepping import SteppingFs
 def main(directory: str) -> None:
     # The holder of the lock is paused while we run, so waiting would not help.
     lock.WAIT_SECONDS = 0
-    fs, process = OsFs(), Process(Scheduler(), os.getpid())
+    fs = OsFs()
+    process = Process(Scheduler(), os.getpid())
     port: Any = SteppingFs(fs, process.scheduler)
     disk: Disk
     tasks: list[str] = []
@@ -31,7 +32,7 @@ def main(directory: str) -> None:
     def start() -> None:
         nonlocal disk
         disk = Disk(directory, PREFIX, fsync_frequency=0, fs=port, threads=process)
-        if program.next_step != "Lock":  # `Disk` also opens if it cannot get the lock (D9).
+        if program.next_step != "Lock":  # `Disk` also opens if it cannot get the lock.
             tasks.extend(task for task, _, _ in disk.pending_tasks())
 
     def give_up() -> None:

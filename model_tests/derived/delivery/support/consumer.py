@@ -27,11 +27,15 @@ class Consumer:
         """Set the clock so that item `number` is the oldest available one, and claim it."""
         views = [view for view in queue.items() if view.state != "quarantined"]
         held = {view.sequence: _held_during(view.sequence, view.until_ms) for view in views}
-        if (oldest := min(held)) == number:
+
+        oldest = min(held)
+        if oldest == number:
             self._now_ms = max(self._now_ms, held[number].stop)
         else:
+            # The older item is held for longer, so the other is free at one end of that time.
             first, last = held[oldest][0], held[oldest][-1]
             self._now_ms = first if last in held[number] else last
+
         claim = queue.claim(_length_ms(number)).claim
         assert claim and claim.sequence == number, f"the claim of item {number} returns {claim}"
 
@@ -40,7 +44,8 @@ class Consumer:
 
     def states(self, queue: DeliveryQueue) -> dict[int, str]:
         """Return the state of each item. Only a time that holds it tells a lease from a delay."""
-        states, now_ms = {}, self._now_ms
+        states = {}
+        now_ms = self._now_ms
         for position, view in enumerate(queue.items()):
             self._now_ms = view.until_ms - 1 if view.attempts else now_ms
             shown = queue.items()[position].state

@@ -61,7 +61,9 @@ class System:
 
     def kill(self) -> None:
         self.process.kill()
-        self.process, self.queue, self.call = self.host.start(), None, None
+        self.process = self.host.start()
+        self.queue = None
+        self.call = None
 
     def _is_step(self, call: SystemCall) -> bool:
         """Return True if this system call begins a step of the specification.
@@ -71,9 +73,8 @@ class System:
         the step that begins with `list_dir`.
         """
         if call.name == "open":
-            return call.arguments[1] is OpenMode.CREATE_NEW and not self.host.machine.look_up(
-                call.path
-            )
+            path, mode = call.arguments[:2]
+            return mode is OpenMode.CREATE_NEW and not self.host.machine.look_up(path)
         if call.name == "read":
             return call.path.endswith(LOCK)
         if call.name in ("fsync_dir", "list_dir"):
@@ -82,15 +83,21 @@ class System:
 
     def cells(self, call: SystemCall) -> list[tuple[str, bytes]]:
         """Return the name and the bytes of each cell that an `append` is about to write."""
-        name, data = call.path.rpartition("/")[2], call.arguments[1]
-        files, place = self.host.files(), parse_segment_name(name)
+        name = call.path.rpartition("/")[2]
+        data = call.arguments[1]
+        files = self.host.files()
+        place = parse_segment_name(name)
         if place is None:
             return _halves(_meta_name(data, files), data)
-        data, cells = files[name] + data, []
-        for record in fmt.records(data, *place):
+
+        # A segment is parsed from its start, so the old records have to be skipped.
+        segment = files[name] + data
+        cells = []
+        for record in fmt.records(segment, *place):
             assert isinstance(record, fmt.Record), f"the queue writes {record}"
-            if record.place.offset >= len(files[name]):
-                cells += _halves(_record_name(record), data[record.place.offset :][: record.size])
+            offset = record.place.offset
+            if offset >= len(files[name]):
+                cells += _halves(_record_name(record), segment[offset : offset + record.size])
         return cells
 
 
@@ -101,9 +108,9 @@ def _draw_limits(machine: SpecMachine) -> dict[str, int]:
         segments = max(segments, items + 1) + machine.draw(0, 3)
     # Admission reserves a whole segment of this size for each item, and one more to finish them.
     assert items < segments, "no real queue with so few segments admits the items of this model"
-    segment_bytes = 66 * room + machine.draw(
-        0, 3
-    )  # One or two records of any kind fit, and no more.
+
+    # `room` records of any kind fit into a segment, and no more.
+    segment_bytes = 66 * room + machine.draw(0, 3)
     return {
         "max_items": items + machine.draw(0, 3),
         "max_payload_bytes": machine.draw(1, segment_bytes - 65),
@@ -139,10 +146,13 @@ def _meta_name(data: bytes, files: Mapping[str, bytes]) -> str:
         return "marker"
     manifest = fmt.parse_manifest(data)
     assert isinstance(manifest, fmt.Manifest), f"the queue writes {manifest}"
+
+    # Count the cells up to the manifest's position. A whole record has two, and a torn one has one.
     cells = 0
     for number in range(1, manifest.segment + 1):
         log = files[segment_name(manifest.generation, number)]
-        log = log[: manifest.offset] if number == manifest.segment else log
+        if number == manifest.segment:
+            log = log[: manifest.offset]
         records = fmt.records(log, manifest.generation, number)
         cells += sum(2 if isinstance(record, fmt.Record) else 1 for record in records)
     return f"manifest{manifest.generation}{cells}{manifest.high}"

@@ -17,6 +17,8 @@ from model_tests.derived.queue.support.session import WorldView
 
 
 class Contents:
+    """The checks of what the store contains right after a call."""
+
     def __init__(self, world: WorldView) -> None:
         self._world = world
         self._outcomes: Counter[str] = Counter()  # This counts the calls that have begun, by task.
@@ -40,10 +42,12 @@ class Contents:
         """Return `finish()`, after checking that it has stored the outcome if it says so."""
         world = self._world
         self._outcomes[task_id] += 1
-        number, began = self._outcomes[task_id], world.scheduler.now
+        number = self._outcomes[task_id]
+        began = world.scheduler.now
 
         was_held, following = finish()
-        if not was_held or self._outcomes[task_id] != number or world.may_have_copies():
+        is_overtaken = self._outcomes[task_id] != number
+        if not was_held or is_overtaken or world.may_have_copies():
             return was_held, following
 
         match outcome:
@@ -63,7 +67,8 @@ class Contents:
 
     def _check_due(self, task_id: str, earliest: float, latest: float) -> None:
         """Check that the store has a task, and that it is due between these two wall times."""
-        contents, label = self._world.storage.contents(), self._world.labels[task_id]
+        contents = self._world.storage.contents()
+        label = self._world.labels[task_id]
         with self._world.checking():
             assert task_id in contents, f"the store lacks {label}"
             is_right = earliest - ROUNDING_S <= contents[task_id] <= latest + ROUNDING_S

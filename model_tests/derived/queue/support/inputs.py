@@ -56,7 +56,7 @@ ERRORS: dict[str, type[BaseException]] = {
 
 
 def delay_after(error: BaseException, attempt: int) -> Delay | None:
-    """Return the range of delays that `RETRY_IN` allows, or None if it forbids a retry (U2)."""
+    """Return the range of delays that `RETRY_IN` allows, or None if it forbids a retry."""
     if isinstance(error, ValueError | OSError | SystemExit | asyncio.CancelledError):
         return Delay(RETRY_S, RETRY_S)
     if isinstance(error, KeyError):
@@ -76,7 +76,7 @@ DAMAGE: dict[str, Callable[[dict[str, Any]], object]] = {
     "no count": lambda job: {**job, "crashes": -1},
     "no key": lambda job: {**job, "key": 7},
 }
-"""The store gets such a value in place of the job, as if another program had written it (U6)."""
+"""The store gets such a value in place of the job, as if another program had written it."""
 
 _ENDLESS: list[object] = []
 _ENDLESS.append(_ENDLESS)
@@ -85,7 +85,7 @@ REFUSED: dict[str, object] = {"an object": object(), "a number as key": {1: 1}, 
 """An enqueue must refuse each of these arguments, because JSON cannot represent it."""
 
 WRITE_ONCE = "write once"
-"""`Codec` reads this argument back as a value that it cannot write again (D39)."""
+"""`Codec` reads this argument back as a value that it cannot write again."""
 
 
 class Codec:

@@ -38,8 +38,14 @@ def tap(backend: Sql, hook: Hook) -> ExitStack:
     Closing the result closes all of those connections, as the kernel does when a process ends.
     """
     driver: Any = backend._pool.driver
-    connect, opened = driver.connect, ExitStack()
-    driver.connect = lambda: _Tapped(opened.enter_context(closing(connect())), driver.name, hook)
+    connect = driver.connect
+    opened = ExitStack()
+
+    def connect_tapped() -> _Tapped:
+        connection = opened.enter_context(closing(connect()))
+        return _Tapped(connection, driver.name, hook)
+
+    driver.connect = connect_tapped
     backend._pool.close_idle()
     return opened
 
@@ -52,7 +58,8 @@ class _Tapped:
         self._engine = engine
         self._hook = hook
         self._is_write: bool | None = None  # This is None between transactions.
-        self.has_hung_up, self.close = connection.has_hung_up, connection.close
+        self.has_hung_up = connection.has_hung_up
+        self.close = connection.close
 
     def begin(self, write: bool) -> None:
         self._pass(Point("begin", write))
@@ -104,12 +111,14 @@ def _errors(engine: str) -> list[Exception]:
     if engine == "sqlite":
         errors: list[Exception] = []
         for name in ("SQLITE_IOERR", "SQLITE_BUSY_SNAPSHOT", "SQLITE_FULL"):
-            errors.append(error := sqlite3.OperationalError("an injected error"))
+            error = sqlite3.OperationalError("an injected error")
             error.sqlite_errorname = name
+            errors.append(error)
         return errors
     if engine == "mariadb":
         import pymysql
 
+        # These are CR_SERVER_LOST, ER_LOCK_DEADLOCK and ER_DISK_FULL.
         return [pymysql.OperationalError(code, "an injected error") for code in (2013, 1213, 1021)]
     from psycopg import OperationalError
     from psycopg.errors import DeadlockDetected, DiskFull

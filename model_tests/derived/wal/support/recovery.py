@@ -29,8 +29,11 @@ def check_recovery(
 
     with closing(Host(files)) as host:
         host.machine.boot = "recovery"  # The same boot would repeat the random names of the logs.
-        disk = open_disk(process := host.start())
-        ids = sorted(task_id for task_id, _, _ in logged) + ["/own 1", "/own 2"]
+        process = host.start()
+        disk = open_disk(process)
+
+        ids = sorted(task_id for task_id, _, _ in logged)
+        ids += ["/own 1", "/own 2"]
         own = random.sample(ids, random.randint(0, len(ids)))
         assert disk.add_tasks([(task_id, None) for task_id in own], own) == own, "the ids differ"
 
@@ -59,11 +62,11 @@ def check_recovery(
 
 
 def _check_counters(disk: Disk, adopted_logs: list[bytes]) -> None:
+    """Check that `disk` has counted these logs, and the lines that it could not use."""
     verbs = [log_entry(body)[0] for log in adopted_logs for body in valid_bodies(log)]
     lines = sum(log.count(b"\n") for log in adopted_logs)
     skipped = lines - verbs.count("add") - verbs.count("rem")
-    for name, value in {
-        "wal_files_merged": len(adopted_logs),
-        "wal_lines_skipped": skipped,
-    }.items():
+
+    expected = {"wal_files_merged": len(adopted_logs), "wal_lines_skipped": skipped}
+    for name, value in expected.items():
         assert disk.stats().get(name, 0) == value, f"the counter {name} is not {value}"

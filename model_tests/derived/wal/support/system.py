@@ -25,6 +25,7 @@ from lychgate_tools.simulator.faults import SimulatedFault
 from lychgate_tools.simulator.fs import SimFs
 from model_tests.derived.wal.support.recovery import check_recovery
 from model_tests.harness.disk_files import (
+    CHECKSUM_BYTES,
     CODECS,
     LOG,
     PREFIX,
@@ -99,7 +100,8 @@ class WorkerFs(ShortFs):
         raise OSError(errno.EIO, "injected error")
 
     def list_dir(self, path: str) -> list[str]:
-        listing, self.next_listing = self.next_listing, None
+        listing = self.next_listing
+        self.next_listing = None
         return super().list_dir(path) if listing is None else listing
 
 
@@ -142,7 +144,9 @@ class Worker:
     def begin(
         self, function: Callable[[], object], check_result: Callable[[Any], None] | None = None
     ) -> None:
-        self.must_raise, self.check_result, self._last_call = False, check_result, ""
+        self.must_raise = False
+        self.check_result = check_result
+        self._last_call = ""
         self._waiting_before = self.waiting()
         self.call = SteppedCall(self._process, function, self._begins_step)
         self._check_end()
@@ -166,10 +170,8 @@ class Worker:
 
     def sync(self) -> None:
         """Sync the log. After an append, a tick does the same once the fsync is due."""
-        by_tick, self._has_appended = (
-            self._has_appended and self._machine.random.randrange(2),
-            False,
-        )
+        by_tick = self._has_appended and self._machine.random.randrange(2)
+        self._has_appended = False
         if by_tick:
             due_at = self.fs.now() + self._frequency
             assert self.disk.tick(due_at - 0.01) == due_at, "the fsync is due at another time"
@@ -204,16 +206,22 @@ class Worker:
         return frozenset(task_of(key.decode()) for key in self.wal.waiting)
 
     def _begins_step(self, call: SystemCall) -> bool:
-        last, self._last_call = self._last_call, call.name
+        """Return True if this system call is the first one of a step of Wal.tla."""
+        previous = self._last_call
+        self._last_call = call.name
+
         if call.name == "open":
             return call.arguments[1] is OpenMode.CREATE_NEW
-        return call.name in FIRST_CALL.values() and not call.name == last == "append"
+        if call.name == "append":
+            return previous != "append"  # One step may need several writes.
+        return call.name in FIRST_CALL.values()
 
     def _check_end(self) -> None:
         """Check the result or the error of the call if it has ended, and reopen after a close."""
         if self.call is None or self.call.next_call is not None:
             return
-        call, self.call = self.call, None
+        call = self.call
+        self.call = None
         if self.must_raise:
             assert isinstance(call.error, StorageError), f"the call has ended with {call.error!r}"
             has_had_effect = self.waiting() != self._waiting_before
@@ -237,9 +245,10 @@ class System:
         self._names: dict[int, str] = {}
         self._host = Host({FOREIGN_FILE: b""})
         machine.clean_up.callback(self._host.close)
-        machine.clean_up.enter_context(
-            patch.object(lines, "CHUNK_BYTES", 512 // machine.draw(1, 32))
-        )
+
+        # The logs of the models are tiny, and would never reach the real values of these sizes.
+        chunk_bytes = 512 // machine.draw(1, 32)
+        machine.clean_up.enter_context(patch.object(lines, "CHUNK_BYTES", chunk_bytes))
         machine.clean_up.enter_context(patch.object(wal, "LINES_PER_WRITE", machine.draw(1, 2)))
         machine.clean_up.enter_context(patch.object(wal, "ROTATE_BYTES", ROTATE_BYTES))
         self._start_workers()
@@ -251,13 +260,17 @@ class System:
         """Give the log that was just created its number in the specification."""
         logs = self._logs()
         [name] = logs.keys() - self._names.values()
-        self._names[file], self._nodes[file] = name, logs[name]
+        self._names[file] = name
+        self._nodes[file] = logs[name]
 
     # THE CALLS.
 
     def add(self, name: str, task: str, is_full: bool) -> None:
-        worker, random = self.workers[name], self._machine.random
-        task_id, value = f"{self._id_prefix}/{task}", [text(self._machine.draw(0, 40))]
+        """Begin to add a task with a drawn value and due time, alone or as a batch of one."""
+        worker = self.workers[name]
+        random = self._machine.random
+        task_id = f"{self._id_prefix}/{task}"
+        value = [text(self._machine.draw(0, 40))]
         due_at = worker.fs.now() + random.randint(-99, 99) / 8 if random.randrange(2) else None
         self._added[task] = task_id, value, due_at
         if random.randrange(2):
@@ -271,10 +284,13 @@ class System:
 
     def adopt(self, name: str, file: int) -> None:
         """Begin a call that adopts, and whose listing of the directory has only this log."""
-        worker, had, wants_all = self.workers[name], self._waiting(name), self._machine.draw(0, 1)
+        worker = self.workers[name]
+        had = self._waiting(name)
+        wants_all = self._machine.draw(0, 1)
 
         def check(result: list[PendingTask]) -> None:
-            tasks, has = {task_of(task[0]) for task in result}, self._waiting(name)
+            tasks = {task_of(task[0]) for task in result}
+            has = self._waiting(name)
             required = has if wants_all else has - had
             assert required <= tasks <= has, f"the call has returned the tasks {tasks}"
             assert sorted(result) == sorted(map(self._added.__getitem__, tasks)), "a task differs"
@@ -297,14 +313,15 @@ class System:
     def power_cut(self, survivors: Mapping[int, Collection[str]]) -> None:
         """Restart the host with these files and tasks. Damage each line that contradicts them.
 
-        `Disk` leaves a log alone if it understands none of its lines (F3), which Wal.tla does not
+        `Disk` leaves a log alone if it understands none of its lines, which Wal.tla does not
         show. So a log that keeps no line is empty.
         """
         files = {FOREIGN_FILE: b""}
         for file, tasks in survivors.items():
             written = bytes(self._nodes[file].data).splitlines(keepends=True)
+            # A NUL in place of the first byte spoils the checksum.
             kept = [line if _agrees(line, tasks) else b"\0" + line[1:] for line in written]
-            has_line = any(line.endswith(b"\n") and line[0] for line in kept)
+            has_line = any(line.endswith(b"\n") and not line.startswith(b"\0") for line in kept)
             later_version = line_of(b"new:a line of a later version")
             files[self._names[file]] = b"".join([later_version, *kept]) if has_line else b""
         self._host.power_cut(files)
@@ -313,7 +330,7 @@ class System:
     def _start_workers(self) -> None:
         logs = self._logs()
         self._nodes = {file: logs[name] for file, name in self._names.items() if name in logs}
-        self._known: tuple[int, Logs] | None = None
+        self._known: dict[int, Logs] = {}  # This caches the last result of `logs`.
         self.workers = {
             name: Worker(self._host, self._machine, self._codec)
             for name in self._machine.state["me"]
@@ -323,33 +340,38 @@ class System:
 
     def logs(self) -> Logs:
         """Return the logs, and what a power cut may leave of them on any POSIX file system."""
-        disk, directory = self._host.machine.disk, self._host.machine.directory(STORE)
-        if self._known is None or self._known[0] != len(disk.log):
+        disk = self._host.machine.disk
+        version = len(disk.log)  # Each change of the disk makes its log longer.
+        if version not in self._known:
             crash = Moment(disk)
-            now = self._numbers(node.number for node in self._logs().values())
-            entries = crash.entries(directory.number)
-            names = [
-                self._numbers(listing[name] for name in listing if _is_log(name))
-                for listing in entries
-            ]
-            logs = Members.of(now, names)
-            content = {
-                file: Members.of(
-                    waiting_tasks(bytes(self._nodes[file].data)),
-                    {
-                        waiting_tasks(data) - {FILLER}
-                        for data in crash.contents(self._nodes[file].number, CUTS_MAX)
-                    },
-                )
-                for file in logs.most
-            }
-            self._known = len(disk.log), Logs(logs, content)
-        return self._known[1]
+            files = self._files_after(crash)
+            tasks = {file: self._tasks_after(crash, file) for file in files.most}
+            self._known = {version: Logs(files, tasks)}
+        return self._known[version]
+
+    def _files_after(self, crash: Moment) -> Members:
+        """Return which logs the directory has now, and which a power cut may leave in it."""
+        now = self._numbers(node.number for node in self._logs().values())
+        directory = self._host.machine.directory(STORE)
+        outcomes = []
+        for listing in crash.entries(directory.number):
+            inodes = [inode for name, inode in listing.items() if _is_log(name)]
+            outcomes.append(self._numbers(inodes))
+        return Members.of(now, outcomes)
+
+    def _tasks_after(self, crash: Moment, file: int) -> Members:
+        """Return which tasks a log has now, and which a power cut may leave in it."""
+        node = self._nodes[file]
+        contents = crash.contents(node.number, CUTS_MAX)
+        outcomes = {waiting_tasks(data) - {FILLER} for data in contents}
+        return Members.of(waiting_tasks(bytes(node.data)), outcomes)
 
     def depth(self, tasks: Collection[str]) -> tuple[int, int]:
         """Return how many these tasks are, and how many of them are due."""
         now = self._host.machine.clock
-        return len(tasks), sum((self._added[task][2] or now) <= now for task in tasks)
+        added = [self._added[task] for task in tasks]
+        due = sum(due_at is None or due_at <= now for _, _, due_at in added)
+        return len(tasks), due
 
     def check_recovery(self, tasks: Collection[str], random: Random) -> None:
         """Check that a new worker would recover exactly these tasks if all others died now."""
@@ -361,7 +383,8 @@ class System:
         return self._numbers(description.node.number for description in descriptors)
 
     def locked_by(self, name: str) -> frozenset[int]:
-        fs, locks = self.workers[name].fs, self._host.machine.locks
+        fs = self.workers[name].fs
+        locks = self._host.machine.locks
         return self._numbers(inode for inode, lock in locks.items() if fs.has(lock))
 
     def _logs(self) -> dict[str, Node]:
@@ -369,7 +392,8 @@ class System:
 
     def _numbers(self, inodes: Iterable[int]) -> frozenset[int]:
         """Return the numbers that the specification gives to these inodes."""
-        numbers, logs = {node.number: file for file, node in self._nodes.items()}, set(inodes)
+        numbers = {node.number: file for file, node in self._nodes.items()}
+        logs = set(inodes)
         assert logs <= numbers.keys(), "a file that the specification has forgotten is still there"
         return frozenset(numbers[inode] for inode in logs)
 
@@ -382,5 +406,5 @@ def _agrees(line: bytes, tasks: Collection[str]) -> bool:
     """Return False if a line adds a task that must be lost, or removes one that must survive."""
     if not line.endswith(b"\n"):
         return True
-    verb, task = log_entry(line[9:-1])
+    verb, task = log_entry(line[CHECKSUM_BYTES:-1])
     return verb not in ("add", "rem") or (task in tasks) == (verb == "add")
