@@ -139,7 +139,6 @@ def test_a_run_whose_parts_crash_ends_with_a_page_that_has_checked_nothing(
     crashing = (sys.executable, "-m", "no_such_module")
     monkeypatch.setattr(processes, "_PROGRAMS", dict.fromkeys(processes._PROGRAMS, crashing))
     monkeypatch.setattr("lychgate_tools.tlc.toolchain.find", lambda: None)
-    monkeypatch.delenv("COLUMNS", raising=False)
     (tmp_path / "index.html").write_text("the verdicts of an earlier run")
     assert dev(["run", "--report", str(tmp_path), *everything]) == ExitCode.FAULT
     out = capsys.readouterr().out
