@@ -1,6 +1,6 @@
 """Test how callers take, wait for and release the dead-letter lock.
 
-See requirements D13–D15, D19, D23, D24 and D32.
+See requirements D13 to D15, D19, D23, D24 and D32.
 """
 
 from __future__ import annotations

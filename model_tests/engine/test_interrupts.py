@@ -73,7 +73,7 @@ def interrupt(
         install(hook)
         # An Alarm at the end of an `except` block leaves its exception as the one being handled.
         # A generator has such a state of its own, so later tests do not inherit the exception.
-        list(call() for _ in range(1))
+        list(call() for _ in range(1))  # noqa: C400
     except Alarm:
         pass
     finally:

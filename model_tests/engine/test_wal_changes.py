@@ -1,4 +1,7 @@
-"""Test how one process appends to its WAL, recovers from errors and rotates it (W1–W3, W5–W10)."""
+"""Test how one process appends to its WAL, recovers from errors and rotates it.
+
+See requirements W1 to W3 and W5 to W10.
+"""
 
 from __future__ import annotations
 

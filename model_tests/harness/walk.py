@@ -113,7 +113,7 @@ def paths(model: Model) -> Iterator[list[Edge]]:
     """Yield paths from the initial state that together contain every edge."""
     # Edges are taken from the end of each list, so those that stay in a state go before the others.
     untried = [
-        sorted(out[::-1], key=lambda edge: edge.target == state)
+        sorted(out[::-1], key=lambda edge: edge.target == state)  # noqa: C415 (ties count)
         for state, out in enumerate(model.edges)
     ]
 

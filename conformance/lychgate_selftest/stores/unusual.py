@@ -50,7 +50,8 @@ class Header(Durable):
     def append(self, file: str, row: Row) -> None:
         size, line = len(self.content(file)), self.line(row)
         if size == 0:
-            return self.replace(file, [row])
+            self.replace(file, [row])
+            return
         with opened(file, os.O_WRONLY) as fd:
             os.lseek(fd, self.HEADER_BYTES + size, os.SEEK_SET)
             self.write(fd, line)

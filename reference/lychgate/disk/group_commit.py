@@ -127,7 +127,7 @@ class GroupCommit(Generic[T]):
         finally:
             # An interrupt may hide whether we have got the lock, but the lock knows its holder.
             # `suppress` would run Python code first, in which an interrupt could skip the release.
-            try:
+            try:  # noqa: SIM105
                 self._turn.release()
             except RuntimeError:
                 pass
