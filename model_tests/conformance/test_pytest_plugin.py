@@ -47,7 +47,11 @@ def test_each_guarantee_is_a_test_beside_the_others(project: Path) -> None:
 
 
 def test_a_failure_shows_its_finding_unless_it_is_known(project: Path) -> None:
-    words = ["--lychgate-backend=conformance.small_stores:Untidy", "-k", "space or pause"]
+    words = [
+        "--lychgate-backend=model_tests.conformance.small_stores:Untidy",
+        "-k",
+        "space or pause",
+    ]
     done = run_pytest(project, *words)
     assert "1 failed, 1 skipped" in done.stdout and "space size wrong-result" in done.stdout
     (project / "known").write_text("space size wrong-result\n")
