@@ -14,6 +14,7 @@ from collections.abc import Callable, Sequence
 from lychgate.store import Claim, DeadLetter, Done, GiveBack, NewTask, Outcome, Retry
 from model_tests.derived.queue.support.inputs import ROUNDING_S
 from model_tests.derived.queue.support.session import WorldView
+from model_tests.harness.events import MayRepeat
 
 
 class Contents:
@@ -59,6 +60,16 @@ class Contents:
                 earliest = world.lowest_wall(began) + delay
                 self._check_due(task_id, earliest, world.highest_wall() + delay)
         return was_held, following
+
+    def note_retry(self, dead_id: str) -> None:
+        """Record that a dead task may run twice, if it is retried before it has left the log.
+
+        `RetryDead` in Queue.tla does not wait for the end of a handoff. If the worker dies before
+        that end, the next one finds both the task and its successor.
+        """
+        storage = self._world.storage
+        if not storage.is_shared and dead_id in storage.contents():
+            self._world.record(MayRepeat({self._world.labels[dead_id]}))
 
     def _check_absent(self, task_id: str) -> None:
         with self._world.checking():
