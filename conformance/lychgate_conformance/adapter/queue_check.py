@@ -38,7 +38,7 @@ def queue_check(store: object) -> QueueCheck:
     except ConfigError as error:
         rejection = str(error)
     untested = [name for name in _UNTESTED if hasattr(store, name)]
-    missing = [name for name in REQUIRED if name not in dir(store)]
+    missing = [name for name in REQUIRED if not hasattr(store, name)]
     return QueueCheck(rejection, declared_by(store)._asdict(), untested, missing)
 
 

@@ -358,7 +358,6 @@ class _Syncs:
     """The moment at which a sync makes each change of a log durable, or fails and discards it."""
 
     def __init__(self, timeline: Timeline) -> None:
-
         self._replay = timeline.replay
         self._changes = timeline.replay.changes
         self._disk = timeline.replay.disk

@@ -83,6 +83,6 @@ class Timetable:
         moved = []
         for task in self._delayed:
             deadline = min(task.original_deadline, task.publish_at - lead)
-            moved.append(task._replace(deadline=deadline))
+            moved.append(_Delayed(deadline, task.original_deadline, task.publish_at, task.task_id))
         heapq.heapify(moved)
         self._delayed = moved

@@ -247,7 +247,7 @@ class Pool:
                 if single and failure is not None:
                     may_commit = False  # The server has rejected the statement.
 
-            if failure is not None and failure.again:  # A conflict has caused a rollback.
+            if failure is not None and failure.again:  # Nothing was committed, so try again.
                 raise _Unfinished(error) from error
             raise translated(self.driver, error, step, not may_commit) from error
         finally:

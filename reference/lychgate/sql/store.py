@@ -276,7 +276,7 @@ class SqlStore:
         count, oldest_age = self._pool.transact("expire", expire, lane=Lane.HEARTBEAT)
         self._stats.count("dead_tasks_expired", count)
 
-        # The next sweep is due when the oldest remaining task expires.
+        # The next sweep is due when the oldest remaining task expires, but not within the interval.
         oldest_failed_at = math.inf if oldest_age is None else now - oldest_age
         sweeps.end(now, oldest_failed_at)
         if count == EXPIRED_MAX:  # One transaction deletes no more, so some may be left.
