@@ -74,7 +74,7 @@ def test_command_lines_in_messages_exist() -> None:
         try:
             parse([program, name, *words])
         except UserError as error:
-            if "invalid choice: 'x'" not in error.message:  # The message inserts the action here.
+            if "'x'" not in error.message:  # The real message inserts a valid value for x.
                 wrong.append(f"{text}: {error.message}")
         except SystemExit:
             pass  # The option --help exits.

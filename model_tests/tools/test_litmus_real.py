@@ -139,7 +139,7 @@ def drivers_of(parent: int) -> list[int]:
     """Return the ids of the drivers that this process has started."""
     children = children_of(parent)
     commands = procfs.of_every_process("cmdline")
-    return [pid for pid, it in commands if pid in children and b"litmus.driver" in it]
+    return [pid for pid, it in commands if pid in children and b"real_disks.driver" in it]
 
 
 def until(holds: object) -> None:
