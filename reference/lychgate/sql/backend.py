@@ -300,6 +300,7 @@ class Sql:
         """Return a page of the dead tasks, oldest first.
 
         A server sends 200 rows at a time, so a longer page may show only a part of a removal.
+        It may list dead tasks that were added at the same time in either order.
 
         Args:
             limit: The largest number of dead tasks to return, or None for all.
