@@ -23,7 +23,7 @@ jobs:
       image: python:${{ matrix.python }}-bookworm
       options: --privileged --init
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - name: Let root use the checkout
         run: git config --global --add safe.directory '*'
       - run: .ci/run ${{ matrix.part }}
