@@ -112,7 +112,7 @@ def test_a_server_whose_data_is_elsewhere_gets_a_message_and_no_diagnosis(
 @pytest.mark.slow
 def test_pytest_starts_the_server(tmp_path: Path) -> None:
     words = ["--lychgate-backend=disk", "-k", "calls", "--lychgate-server=false {dir} {port}"]
-    assert "the server did not start" in run_pytest(tmp_path, *words).stdout
+    assert "` did not start" in run_pytest(tmp_path, *words).stdout
 
 
 @pytest.mark.slow

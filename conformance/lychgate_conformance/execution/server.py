@@ -168,6 +168,11 @@ class ServerPlace:
         self._ready_limit_s = min(self.command.start_limit_s, restart_limit_s)
         return ""
 
+    def start_error(self, problem: str) -> AdapterError:
+        """Return the error for a problem that `wait_until` has reported."""
+        program = self.command.words[0]
+        return AdapterError(f"the server `{program}` did not start: {problem}")
+
     def _listens(self) -> bool:
         is_unix = any("{socket}" in argument for argument in self.command.words)
         with socket.socket(socket.AF_UNIX if is_unix else socket.AF_INET) as client:
@@ -236,7 +241,10 @@ def _set_up(place: ServerPlace) -> None:
         if code:
             output.seek(0)
             tail = output.read().decode(errors="replace").strip()[-300:]
-            raise AdapterError(f"the set-up of the server ended with code {code}: {tail!a}")
+            raise AdapterError(
+                f"the set-up of the server ended with code {code}: {tail!a} "
+                f"(program: {command.setup[0]})"
+            )
 
 
 @contextmanager
@@ -256,7 +264,7 @@ def serving(command: ServerCommand, readiness_error: Callable[[], str]) -> Itera
         shutil.copytree(place.prepared, place.directory, symlinks=True)
         place.start()
         if problem := place.wait_until(readiness_error):
-            raise AdapterError(f"the server did not start: {problem}")
+            raise place.start_error(problem)
         yield
         if problem := place.stop():
             raise AdapterError(f"the server did not stop as it should: {problem}")
