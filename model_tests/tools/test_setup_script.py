@@ -185,6 +185,14 @@ def test_obstacles_are_one_line(place: Path, body: str, says: str) -> None:
     assert not (place / ".venv" / "stamp-machines").exists()
 
 
+def test_a_conflict_of_versions_is_not_blamed_on_the_network(place: Path) -> None:
+    pip = f'"{sys.executable}" -m pip install --dry-run --no-index pytest pytest==0.1'
+    _python(place, "python3", f'[ "$2" != pip ] || exec {pip}' + _fake())
+    message = _go(place).stderr.splitlines()[-1]
+    assert "pytest==0.1" in message and "network" not in message
+    assert str(place / ".venv" / "setup.log") in message
+
+
 def test_every_package_that_is_installed_is_pinned() -> None:
     """A release of somebody else's package must not change what `./test` says."""
     lines = (ROOT / ".ci" / "versions.txt").read_text().splitlines()
