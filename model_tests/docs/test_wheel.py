@@ -17,9 +17,10 @@ from model_tests.harness.paths import ROOT
 @pytest.fixture(scope="module")
 def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
     place = tmp_path_factory.mktemp("wheel")
-    command = [sys.executable, "-m", "pip", "wheel", "--no-deps", "--no-build-isolation", "-q"]
+    # We call the build backend ourselves, because an environment that uv has made has no pip.
     done = subprocess.run(
-        [*command, "--disable-pip-version-check", "-w", str(place), str(ROOT)],
+        [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", str(place)],
+        cwd=ROOT,
         capture_output=True,
         text=True,
         check=False,

@@ -10,6 +10,7 @@ import shutil
 import subprocess
 import sys
 from importlib.metadata import distributions
+from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
@@ -185,6 +186,7 @@ def test_obstacles_are_one_line(place: Path, body: str, says: str) -> None:
     assert not (place / ".venv" / "stamp-machines").exists()
 
 
+@pytest.mark.skipif(find_spec("pip") is None, reason="this environment has no pip")
 def test_a_conflict_of_versions_is_not_blamed_on_the_network(place: Path) -> None:
     pip = f'"{sys.executable}" -m pip install --dry-run --no-index pytest pytest==0.1'
     _python(place, "python3", f'[ "$2" != pip ] || exec {pip}' + _fake())
