@@ -87,6 +87,7 @@ def test_a_finding_is_shrunk_and_its_command_repeats_it(capsys: pytest.CaptureFi
 
 
 @needs_injector
+@pytest.mark.slow
 def test_a_known_failure_hides_no_other() -> None:
     known = {Signature(Kind.ERROR, "add_task", Effect.LOST, "interrupted call"): "issue 12"}
     options = Options(["error"], "task:a task:b | task:a done:b |", known=known)

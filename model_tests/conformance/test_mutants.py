@@ -34,15 +34,18 @@ def test_every_mutant_names_a_check() -> None:
     assert [name for name in unchecked if name not in switches()] == []
 
 
+@pytest.mark.slow
 def test_a_mutant_without_its_bug_is_missed() -> None:
     assert "the suite must report" in trial.problem(replace(FIRST_WINS, edits=()))
 
 
+@pytest.mark.slow
 def test_another_effect_does_not_count() -> None:
     note = str(trial.catch_of(FIRST_WINS)._replace(effect="hangs"))
     assert "must report hangs" in trial.problem(replace(FIRST_WINS, notes={"suite": note}))
 
 
+@pytest.mark.slow
 def test_a_broken_edit_does_not_count() -> None:
     edit = FIRST_WINS.edits[0]._replace(old="", new="def add_task(self, *_, **__):\n    undefined")
     assert "its edit is broken" in trial.problem(replace(FIRST_WINS, edits=(edit,)))

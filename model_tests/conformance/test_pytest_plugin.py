@@ -46,6 +46,7 @@ def test_each_guarantee_is_a_test_beside_the_others(project: Path) -> None:
     assert "2 passed" in done.stdout and "2 runs" in done.stdout, done.stdout
 
 
+@pytest.mark.slow
 def test_a_failure_shows_its_finding_unless_it_is_known(project: Path) -> None:
     words = [
         "--lychgate-backend=model_tests.conformance.small_stores:Untidy",
@@ -59,6 +60,7 @@ def test_a_failure_shows_its_finding_unless_it_is_known(project: Path) -> None:
     assert done.returncode == 0 and "1 xfailed" in done.stdout
 
 
+@pytest.mark.slow
 def test_a_guarantee_that_cannot_be_tested_fails(project: Path) -> None:
     backend = shlex.join(["--", *python_adapter("model_tests.conformance.small_stores:Folder")])
     words = ["--lychgate-capability=uses_path=no", "-k", "power-cut"]

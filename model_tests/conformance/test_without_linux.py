@@ -28,7 +28,13 @@ for module, names in {LACKING!r}.items():
 
 
 @pytest.mark.parametrize(
-    "backend", [("disk",), (STORE,), ("--", *python_adapter(STORE))], ids=lambda it: it[0]
+    "backend",
+    [
+        ("disk",),
+        pytest.param((STORE,), marks=pytest.mark.slow),
+        pytest.param(("--", *python_adapter(STORE)), marks=pytest.mark.slow),
+    ],
+    ids=lambda it: it[0],
 )
 def test_a_random_scenario_runs(backend: tuple[str, ...], tmp_path: Path) -> None:
     (tmp_path / "sitecustomize.py").write_text(SITECUSTOMIZE)

@@ -23,6 +23,7 @@ from lychgate import LychgateError, StorageError
 from lychgate.core import wal
 from lychgate_conformance.linux.scratch import memory_directory
 from model_tests.engine.faults import ERRNOS, Fault, Store, no_leak
+from model_tests.harness.profiles import sweep_stride
 
 Call = Callable[[Store], object]
 
@@ -119,13 +120,14 @@ def judge(store: Store, call: str, expected: Expected) -> None:
     again.kill()
 
 
-def steps_of(tmp_path: Path, call: str, torn: bool) -> int:
+def steps_to_fail(tmp_path: Path, call: str, torn: bool) -> range:
+    """Count the system calls of a call, and return the numbers of those that get a fault."""
     store = populate(tmp_path / "count", torn)
     store.fs.arm(None)
     CALLS[call](store)
     count = len(store.fs.calls)
     store.kill()
-    return count
+    return range(0, count, sweep_stride())
 
 
 @contextlib.contextmanager
@@ -156,7 +158,7 @@ def tight(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> bo
 @pytest.mark.parametrize("call", CALLS)
 def test_one_step_fails(tmp_path: Path, call: str, tight: bool) -> None:
     """Each step fails once with each error of ERRNOS (F2)."""
-    for step in range(steps_of(tmp_path, call, tight)):
+    for step in steps_to_fail(tmp_path, call, tight):
         for code in ERRNOS:
             with prepared(tmp_path / f"{step}-{code}", tight) as store:
                 expected = Expected()
@@ -169,7 +171,7 @@ def test_one_step_fails(tmp_path: Path, call: str, tight: bool) -> None:
 @pytest.mark.parametrize("call", CALLS)
 def test_everything_fails_from_a_step_on(tmp_path: Path, call: str, tight: bool) -> None:
     """The steps of the clean-up fail as well (F2)."""
-    for step in range(steps_of(tmp_path, call, tight)):
+    for step in steps_to_fail(tmp_path, call, tight):
         for code in ERRNOS[:2]:
             with prepared(tmp_path / f"{step}-{code}", tight) as store:
                 expected = Expected()
@@ -187,7 +189,7 @@ def test_a_step_is_interrupted(tmp_path: Path, call: str, late: bool, tight: boo
     `open` and `try_lock` undo their effect if they raise, as test_os_fs.py shows. This test
     therefore interrupts them only before the call.
     """
-    for step in range(steps_of(tmp_path, call, tight)):
+    for step in steps_to_fail(tmp_path, call, tight):
         with prepared(tmp_path / str(step), tight) as store:
             expected = Expected()
             store.fs.arm(Fault(step, KeyboardInterrupt(), late=late))
@@ -234,7 +236,7 @@ def test_opening_fails(tmp_path: Path, count: int, code: int) -> None:
             again = Store(path).open()
             Expected().check(again)
             again.kill()
-        step += 1
+        step += sweep_stride()
     assert step > 30
 
 

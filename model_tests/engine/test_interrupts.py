@@ -20,6 +20,7 @@ from lychgate.core.lines import seal
 from lychgate.delivery import DeliveryQueue
 from lychgate.disk import os_fs
 from model_tests.engine.faults import Store, is_free, open_files, stop_after
+from model_tests.harness.profiles import sweep_stride
 
 pytestmark = pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
 
@@ -104,7 +105,7 @@ def test_an_interrupt_at_any_line_leaves_the_lock_file_free(
         for task_id in "ab":
             disk.add_dead_task(task_id, None, None, "Job", 1)
     live, flag = (tmp_path / LIVE).read_bytes(), (tmp_path / LOCK).read_bytes()
-    for place in count():
+    for place in count(step=sweep_stride()):
         fs = NoSync()
         core = DeadLetters(fs, str(tmp_path / LIVE), str(tmp_path / LOCK))
         disk = Disk(tmp_path, fs=fs)
@@ -148,7 +149,7 @@ def test_all_threads_can_go_on_after_a_signal(tmp_path: Path, name: str) -> None
         finished.append(None)
 
     use()
-    for place in count():
+    for place in count(step=sweep_stride()):
         if not interrupt(lambda: CALLS[name](disk), place, sys.setprofile, {"call", "c_return"}):
             break
         finished.clear()
@@ -195,7 +196,7 @@ LOG_CALLS: dict[str, Callable[[Disk], object]] = {
 @pytest.mark.parametrize("name", LOG_CALLS)
 def test_an_interrupt_at_any_line_loses_no_waiting_task(tmp_path: Path, name: str) -> None:
     """After an interrupt, `close` rewrites the log from memory, which must still be complete."""
-    for place in count():
+    for place in count(step=sweep_stride()):
         fs = NoSync()
         disk, producer = (Disk(tmp_path / str(place), fs=fs) for _ in range(2))
         disk.add_task(1, None, "own")
@@ -250,7 +251,7 @@ def test_an_interrupted_delivery_queue_is_poisoned_or_right(
     options: dict[str, Any] = {"max_payload_bytes": 8, "segment_bytes": 400, "max_segments": 1}
     options["clock"] = lambda: next(seconds)
     descriptors = open_files().total()
-    for place in count():
+    for place in count(step=sweep_stride()):
         queue = DeliveryQueue(tmp_path / str(place), **options)
         queue.enqueue(b"old")
         for _ in range(2):
@@ -279,7 +280,7 @@ def test_an_interrupted_delivery_queue_is_poisoned_or_right(
 
 def test_an_interrupted_open_of_a_delivery_queue_frees_the_lock(tmp_path: Path) -> None:
     """The port stays alive here, so the garbage collector cannot free the lock for us (L3)."""
-    for place in count():
+    for place in count(step=sweep_stride()):
         fs, path = NoSync(), tmp_path / str(place)
         has_raised = interrupt(lambda: DeliveryQueue(path, fs=fs), place, sys.settrace, {"line"})
         if not has_raised:

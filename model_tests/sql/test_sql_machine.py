@@ -15,7 +15,10 @@ from model_tests.harness.walk import run_examples, walk_every_edge
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("model", [*sql_machine.SMALL_MODELS, "SqlFreeze", "SqlWithin"])
+@pytest.mark.hypothesis
+@pytest.mark.parametrize(
+    "model", [*sql_machine.SMALL_MODELS, "SqlAnswers", "SqlFreeze", "SqlWithin"]
+)
 def test_a_server_follows_the_model(
     server: SqlServer, model: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

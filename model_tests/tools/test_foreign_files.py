@@ -16,13 +16,15 @@ from lychgate import ConfigError, Disk, LychgateError, Sql
 from lychgate.core.lines import seal
 from lychgate.delivery import DeliveryForeign, DeliveryQueue
 from lychgate_tools.cli import main
+from model_tests.harness.profiles import scaled
 
 Files = dict[str, bytes]
 LOG = "deferred-0-20260101-7-00112233445566aa"
 DEAD, LOCK = "deferred-dead_tasks-0", "deferred-dead_tasks.lock"
 
 examples = settings(
-    max_examples=25, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture]
+    max_examples=scaled(25),
+    suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow],
 )
 
 

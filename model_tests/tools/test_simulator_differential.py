@@ -22,6 +22,7 @@ from lychgate_conformance.powercut.state import (
 )
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.machine import Machine
+from model_tests.harness.profiles import scaled
 
 NAMES = ("a", "b", "sub/a", "sub", "missing/a", "link", "loop")
 PATHS = st.sampled_from(NAMES)
@@ -111,7 +112,7 @@ def real_files(root: Path) -> dict[str, Content]:
     return found
 
 
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=scaled(150))
 @given(
     st.lists(st.sampled_from(OpenMode), min_size=2, max_size=4),
     st.lists(CALLS, min_size=10, max_size=30),

@@ -26,6 +26,7 @@ from lychgate.delivery.results import Enqueued
 from lychgate.delivery.segments import LOCK
 from model_tests.derived.delivery.support.system import REASONS, System, file_name
 from model_tests.harness.host import STORE
+from model_tests.harness.profiles import scaled
 from model_tests.harness.spec_machine import SpecMachine, State, action, load
 from model_tests.harness.walk import run_examples, walk_every_edge
 
@@ -375,15 +376,10 @@ def _cells(state: State, name: str) -> Any:
     return state["fs"]["ino"][state["fs"]["dir"][name] - 1]["mem"]
 
 
-SMALL_MODELS = [
-    "DeliveryTinyFaultKill",
+QUICK_MODELS = ["DeliveryTinyFaultKill", "DeliveryTinyTwo", "DeliveryTinyHurt", "DeliveryTorn"]
+SLOW_MODELS = [
     "DeliveryTinyCrash",
     "DeliveryTinyTwice",
-    "DeliveryTinyTwo",
-    "DeliveryTinyHurt",
-    "DeliveryTorn",
-]
-LARGER_MODELS = [
     "DeliveryTinyKill",
     "DeliveryTinyFault",
     "Delivery",
@@ -395,16 +391,20 @@ LARGER_MODELS = [
 
 @pytest.mark.parametrize(
     "model",
-    [*SMALL_MODELS, *(pytest.param(name, marks=pytest.mark.slow) for name in LARGER_MODELS)],
+    [*QUICK_MODELS, *(pytest.param(name, marks=pytest.mark.slow) for name in SLOW_MODELS)],
 )
 def test_every_edge(model: str) -> None:
     walk_every_edge(Delivery, model)
 
 
-def test_the_small_models_take_every_action() -> None:
-    models = [load(Delivery, name) for name in SMALL_MODELS]
+def test_the_quick_models_take_every_action() -> None:
+    models = [load(Delivery, name) for name in QUICK_MODELS]
     assert {rule for model in models for rule in model.states_by_rule} == set(models[0].rules)
 
 
-def test_random_behaviours() -> None:
-    run_examples(Delivery, "DeliveryCloseFault", examples=50)
+@pytest.mark.hypothesis
+@pytest.mark.parametrize(
+    "model", ["DeliveryTinyTwo", pytest.param("DeliveryCloseFault", marks=pytest.mark.slow)]
+)
+def test_random_behaviours(model: str) -> None:
+    run_examples(Delivery, model, examples=scaled(50))

@@ -27,6 +27,7 @@ from lychgate_tools.simulator.faults import SimulatedFault
 from model_tests.derived.delivery.support.consumer import draw_buffer_sizes
 from model_tests.harness.disk_files import text
 from model_tests.harness.host import STORE, Host, HostFs, ShortFs
+from model_tests.harness.profiles import scaled
 from model_tests.harness.spec_machine import SpecMachine, action
 from model_tests.harness.walk import run_examples, walk_every_edge
 
@@ -282,7 +283,7 @@ class DeliveryLeases(SpecMachine):
     "model",
     [
         "DeliverySpecOne",
-        "DeliverySpecSteady",
+        pytest.param("DeliverySpecSteady", marks=pytest.mark.slow),
         pytest.param("DeliverySpecShort", marks=pytest.mark.slow),
     ],
 )
@@ -290,5 +291,9 @@ def test_every_edge(model: str) -> None:
     walk_every_edge(DeliveryLeases, model)
 
 
-def test_random_behaviours() -> None:
-    run_examples(DeliveryLeases, "DeliverySpecSteady", examples=50)
+@pytest.mark.hypothesis
+@pytest.mark.parametrize(
+    "model", ["DeliverySpecOne", pytest.param("DeliverySpecSteady", marks=pytest.mark.slow)]
+)
+def test_random_behaviours(model: str) -> None:
+    run_examples(DeliveryLeases, model, examples=scaled(50))

@@ -6,6 +6,7 @@ files must have exactly the sizes that it predicts. harness/spec_machine.py expl
 
 from __future__ import annotations
 
+import pytest
 from hypothesis.stateful import invariant
 
 from lychgate.delivery.errors import Result
@@ -13,6 +14,7 @@ from lychgate.delivery.queue import DeliveryQueue
 from lychgate.delivery.results import Enqueued
 from model_tests.derived.delivery.support.consumer import Consumer, draw_buffer_sizes
 from model_tests.harness.host import STORE, Host, HostFs, ShortFs
+from model_tests.harness.profiles import scaled
 from model_tests.harness.spec_machine import SpecMachine, action
 from model_tests.harness.walk import run_examples, walk_every_edge
 
@@ -128,5 +130,9 @@ def test_every_edge() -> None:
     walk_every_edge(DeliverySpace, "DeliverySpaceTight")
 
 
-def test_random_behaviours() -> None:
-    run_examples(DeliverySpace, "DeliverySpaceScarce", examples=50)
+@pytest.mark.hypothesis
+@pytest.mark.parametrize(
+    "model", ["DeliverySpaceTight", pytest.param("DeliverySpaceScarce", marks=pytest.mark.slow)]
+)
+def test_random_behaviours(model: str) -> None:
+    run_examples(DeliverySpace, model, examples=scaled(50))

@@ -6,11 +6,13 @@ import pytest
 
 from model_tests.derived.queue.machine import quiet, search  # noqa: F401
 from model_tests.derived.queue.support.storages import STORAGES
+from model_tests.harness.profiles import scaled
 from model_tests.harness.search import reporting_statistics
 
 
+@pytest.mark.hypothesis
 @pytest.mark.parametrize("storage", STORAGES)
 @pytest.mark.parametrize("examples", [100, pytest.param(1000, marks=pytest.mark.slow)])
 def test_random_histories(storage: str, examples: int, request: pytest.FixtureRequest) -> None:
     with reporting_statistics(request.node):
-        search(storage, examples)
+        search(storage, scaled(examples))

@@ -97,6 +97,6 @@ class SqlMethods(SqlStore):
         return end
 
 
-@pytest.mark.parametrize("model", ["SqlTakenOver", "SqlDead"])
+@pytest.mark.parametrize("model", ["SqlDead", pytest.param("SqlTakenOver", marks=pytest.mark.slow)])
 def test_every_edge(model: str) -> None:
     walk_every_edge(SqlMethods, model)

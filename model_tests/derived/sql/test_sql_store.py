@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from model_tests.derived.sql.machine import SMALL_MODELS, SqlStore
+from model_tests.harness.profiles import scaled
 from model_tests.harness.walk import run_examples, walk_every_edge
 
 
@@ -14,10 +15,12 @@ def test_every_edge(model: str) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("model", ["Sql", "SqlFreeze", "SqlTakenOver"])
+@pytest.mark.parametrize("model", ["Sql", "SqlAnswers", "SqlFreeze", "SqlTakenOver"])
 def test_every_edge_of_larger_models(model: str) -> None:
     walk_every_edge(SqlStore, model)
 
 
-def test_random_behaviours() -> None:
-    run_examples(SqlStore, "SqlFreeze", examples=50)
+@pytest.mark.hypothesis
+@pytest.mark.parametrize("model", ["SqlOutage", pytest.param("SqlFreeze", marks=pytest.mark.slow)])
+def test_random_behaviours(model: str) -> None:
+    run_examples(SqlStore, model, examples=scaled(50))

@@ -9,10 +9,12 @@ from __future__ import annotations
 import errno
 from functools import partial
 
+import pytest
 from hypothesis.stateful import invariant
 
 from lychgate import LychgateError, StorageError
 from lychgate.disk import group_commit
+from model_tests.harness.profiles import scaled
 from model_tests.harness.scheduler import Process, Scheduler, SystemCall
 from model_tests.harness.spec_machine import SpecMachine, action
 from model_tests.harness.stepping import SteppedCall
@@ -125,5 +127,6 @@ def test_every_edge() -> None:
     walk_every_edge(GroupCommit, "GroupCommit")
 
 
+@pytest.mark.hypothesis
 def test_random_behaviours() -> None:
-    run_examples(GroupCommit, "GroupCommit", examples=50)
+    run_examples(GroupCommit, "GroupCommit", examples=scaled(50))

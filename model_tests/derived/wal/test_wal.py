@@ -14,6 +14,7 @@ import pytest
 from hypothesis.stateful import invariant
 
 from model_tests.derived.wal.support.system import FIRST_CALL, Members, System
+from model_tests.harness.profiles import scaled
 from model_tests.harness.spec_machine import SpecMachine, action
 from model_tests.harness.walk import run_examples, walk_every_edge
 
@@ -255,16 +256,24 @@ def _fits(real: Members, specified: Members) -> bool:
 
 
 @pytest.mark.parametrize(
-    "model", ["Wal", "WalRace", pytest.param("WalTasks", marks=pytest.mark.slow)]
+    "model",
+    [
+        "Wal",
+        pytest.param("WalRace", marks=pytest.mark.slow),
+        pytest.param("WalTasks", marks=pytest.mark.slow),
+    ],
 )
 def test_every_edge(model: str) -> None:
     walk_every_edge(Wal, model)
 
 
 @pytest.mark.slow
+@pytest.mark.hypothesis
 def test_random_behaviours_with_two_faults() -> None:
-    run_examples(Wal, "WalTwoFaults", examples=300)
+    run_examples(Wal, "WalTwoFaults", examples=scaled(300))
 
 
-def test_random_behaviours() -> None:
-    run_examples(Wal, "WalTasks", examples=100)
+@pytest.mark.hypothesis
+@pytest.mark.parametrize("model", ["Wal", pytest.param("WalTasks", marks=pytest.mark.slow)])
+def test_random_behaviours(model: str) -> None:
+    run_examples(Wal, model, examples=scaled(100))
