@@ -25,7 +25,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from lychgate_conformance.errors import AdapterError, UsageError
-from lychgate_conformance.linux.scratch import memory_directory
+from lychgate_conformance.linux.scratch import memory_directory, server_tempdir
 
 _SUPERVISOR = Path(__file__).with_name("supervisor.py")
 START_LIMIT_S = 60.0
@@ -89,7 +89,7 @@ class ServerPlace:
 
     def __init__(self, command: ServerCommand) -> None:
         self.command = command
-        self.base = memory_directory("lychgate-server-")
+        self.base = memory_directory("lychgate-server-", fallback=server_tempdir())
         self.directory = self.base / "data"
 
         # Binding to port 0 lets the kernel choose a free one.

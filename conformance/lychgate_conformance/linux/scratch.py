@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import atexit
 import os
+import re
 import secrets
 import shutil
 import tempfile
@@ -13,14 +14,27 @@ _MEMORY = "/dev/shm"
 _MEMORY_BYTES_MIN = 1 << 30
 
 
-def memory_directory(prefix: str) -> Path:
+def server_tempdir() -> str:
+    """Return the directory for temporary files, or /tmp if its path does not suit a server.
+
+    The whole path of a Unix socket may have only about 100 bytes, and it appears unquoted in URLs
+    and in configuration files.
+    """
+    path = os.path.realpath(tempfile.gettempdir())
+    is_short_and_plain = re.fullmatch(r"[\w./-]{1,50}", path, re.ASCII)
+    return path if is_short_and_plain else "/tmp"
+
+
+def memory_directory(prefix: str, fallback: str | None = None) -> Path:
     """Create a directory, in memory if there is room, because real syncs would only cost time.
+
+    Without room, it is created in `fallback`, or else in the directory for temporary files.
 
     It is removed when this process exits at the latest, because an interrupt may arrive before the
     caller has taken charge of it.
     """
     has_room = os.access(_MEMORY, os.W_OK) and shutil.disk_usage(_MEMORY).free > _MEMORY_BYTES_MIN
-    parent = _MEMORY if has_room else tempfile.gettempdir()
+    parent = _MEMORY if has_room else fallback or tempfile.gettempdir()
     path = Path(parent, prefix + secrets.token_hex(8))
 
     atexit.register(shutil.rmtree, path, ignore_errors=True)
