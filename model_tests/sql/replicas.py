@@ -85,6 +85,7 @@ def pgbouncer(server: SqlServer, mode: str, size: int = 3) -> Iterator[str]:
         f"auth_type = any\npool_mode = {mode}\ndefault_pool_size = {size}\n"
         "ignore_startup_parameters = extra_float_digits,options\n"
     )
+    settings.chmod(0o644)  # The pooler may run as another user.
     socket = Path(where, ".s.PGSQL.6432")
     process = subprocess.Popen(
         [program, "-q", str(settings)], user=server._user, cwd="/", stderr=subprocess.DEVNULL

@@ -7,6 +7,7 @@ import os
 import re
 import secrets
 import shutil
+import stat
 import tempfile
 from pathlib import Path
 
@@ -15,14 +16,16 @@ _MEMORY_BYTES_MIN = 1 << 30
 
 
 def server_tempdir() -> str:
-    """Return the directory for temporary files, or /tmp if its path does not suit a server.
+    """Return the directory for temporary files, or /tmp if it does not suit a server.
 
     The whole path of a Unix socket may have only about 100 bytes, and it appears unquoted in URLs
-    and in configuration files.
+    and in configuration files. Root runs a server as another user, who must be able to reach it.
     """
-    path = os.path.realpath(tempfile.gettempdir())
-    is_short_and_plain = re.fullmatch(r"[\w./-]{1,50}", path, re.ASCII)
-    return path if is_short_and_plain else "/tmp"
+    path = Path(tempfile.gettempdir()).resolve()
+    is_short_and_plain = re.fullmatch(r"[\w./-]{1,50}", str(path), re.ASCII)
+    is_public = all(part.stat().st_mode & stat.S_IXOTH for part in (path, *path.parents))
+    is_reachable = is_public or os.geteuid() != 0
+    return str(path) if is_short_and_plain and is_reachable else "/tmp"
 
 
 def memory_directory(prefix: str, fallback: str | None = None) -> Path:
