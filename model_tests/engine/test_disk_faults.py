@@ -5,6 +5,8 @@ In each case, these guarantees must hold (F2, D10, D17, D19, W9):
 * No lock and no descriptor is left behind.
 * No acknowledged change is lost, either at once or after a restart.
 * The same call succeeds when the errors have stopped.
+
+The quick profile tries only a sample of the steps.
 """
 
 from __future__ import annotations

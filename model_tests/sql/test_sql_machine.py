@@ -17,7 +17,7 @@ from model_tests.harness.walk import run_examples, walk_every_edge
 @pytest.mark.slow
 @pytest.mark.hypothesis
 @pytest.mark.parametrize(
-    "model", [*sql_machine.SMALL_MODELS, "SqlAnswers", "SqlFreeze", "SqlWithin"]
+    "model", [*sql_machine.QUICK_MODELS, "SqlAnswers", "SqlFreeze", "SqlWithin"]
 )
 def test_a_server_follows_the_model(
     server: SqlServer, model: str, monkeypatch: pytest.MonkeyPatch

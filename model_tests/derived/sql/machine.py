@@ -486,4 +486,4 @@ def _fields(dead: DeadTask) -> tuple[object, ...]:
     return dead.context, dead.error_class, dead.error_message, dead.task_class, dead.attempts
 
 
-SMALL_MODELS = ["SqlOutage", "SqlLeave", "SqlKeys", "SqlDead"]
+QUICK_MODELS = ["SqlOutage", "SqlLeave", "SqlKeys", "SqlDead"]

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from model_tests.derived.sql.machine import SMALL_MODELS, SqlStore
+from model_tests.derived.sql.machine import QUICK_MODELS, SqlStore
 from model_tests.harness.profiles import scaled
 from model_tests.harness.walk import run_examples, walk_every_edge
 
 
-@pytest.mark.parametrize("model", SMALL_MODELS)
+@pytest.mark.parametrize("model", QUICK_MODELS)
 def test_every_edge(model: str) -> None:
     walk_every_edge(SqlStore, model)
 

@@ -274,6 +274,6 @@ def test_random_behaviours_with_two_faults() -> None:
 
 
 @pytest.mark.hypothesis
-@pytest.mark.parametrize("model", ["Wal", pytest.param("WalTasks", marks=pytest.mark.slow)])
+@pytest.mark.parametrize("model", ["WalRace", pytest.param("WalTasks", marks=pytest.mark.slow)])
 def test_random_behaviours(model: str) -> None:
     run_examples(Wal, model, examples=scaled(100))
