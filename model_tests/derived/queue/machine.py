@@ -410,15 +410,28 @@ class QueueMachine(RuleBasedStateMachine):
 
 def search(storage: str, examples: int, *, shrinks: bool = True, repeatable: bool = False) -> None:
     """Run the machine on one kind of store, and raise the failure that it finds."""
-    machine = type("QueueMachine", (QueueMachine,), {"storage": storage})
-    run_machine(
-        machine,
-        f"queue_on_{storage}",
-        examples=examples,
-        steps=12,
-        shrinks=shrinks,
-        repeatable=repeatable,
-    )
+
+    def new_machine() -> QueueMachine:
+        # A worker collects garbage after a task has failed. It would spend half of the test's time
+        # on searching what Hypothesis remembers of earlier examples, so we hide that from it.
+        gc.collect()
+        gc.freeze()
+
+        machine = QueueMachine()
+        machine.storage = storage
+        return machine
+
+    try:
+        run_machine(
+            new_machine,
+            f"queue_on_{storage}",
+            examples=examples,
+            steps=12,
+            shrinks=shrinks,
+            repeatable=repeatable,
+        )
+    finally:
+        gc.unfreeze()
 
 
 @pytest.fixture(autouse=True)
