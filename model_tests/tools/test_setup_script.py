@@ -249,11 +249,12 @@ def _test(place: Path, words: list[str], **variables: str) -> tuple[int, list[st
     ],
 )
 def test_a_pattern_selects_tests(place: Path, words: list[str], marks: str, passed_on: str) -> None:
+    profile = "--hypothesis-profile=thorough " if "--all" in words else ""
     assert _test(place, words) == (
         0,
         [
-            f"-n 3 --dist worksteal -m {marks} and not timed {passed_on}",
-            f"-m {marks} and timed {passed_on}",
+            f"{profile}-n 3 --dist worksteal -m {marks} and not timed {passed_on}",
+            f"{profile}-m {marks} and timed {passed_on}",
         ],
     )
 
