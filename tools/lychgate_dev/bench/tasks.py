@@ -25,7 +25,7 @@ from lychgate import Disk, Limits, Queue, Registry, Sql
 from lychgate.sql.options import driver_of
 from lychgate.sql.schema import apply
 from lychgate_dev.bench.measure import Row, Side, compare, timed
-from lychgate_tools.sql_server import PostgresServer
+from lychgate_tools.sql_server import PostgresServer, unset_libpq_variables
 
 
 def _nothing() -> None:
@@ -169,6 +169,7 @@ def rows(directory: Path, count: int) -> Iterator[Row]:
     with ExitStack() as stack:
         server = None
         if not PostgresServer.missing():
+            unset_libpq_variables()
             server = stack.enter_context(PostgresServer())
 
         for concurrency in (1, 8):
