@@ -9,6 +9,7 @@ import os
 import shutil
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from importlib.metadata import distributions
 from importlib.util import find_spec
 from pathlib import Path
@@ -115,6 +116,17 @@ def test_each_group_is_installed_once_and_again_after_a_change(place: Path) -> N
     (place / "pyproject.toml").write_text("[project]\nname = 'x'\n")
     assert _installs(place) == ["lychgate", "machines"]
     assert (place / ".venv" / "lib").exists()
+
+
+@pytest.mark.skipif(shutil.which("flock") is None, reason="flock is not installed")
+def test_only_one_of_several_simultaneous_set_ups_installs(place: Path) -> None:
+    _python(place, "python3", '[ "$2" != pip ] || sleep 1' + _fake())
+    path = f"{place.parent / 'bin'}:{os.environ['PATH']}"
+
+    with ThreadPoolExecutor() as pool:
+        runs = [pool.submit(_installs, place, PATH=path) for _ in range(3)]
+
+    assert sorted(run.result() for run in runs) == [[], [], ["lychgate", "machines"]]
 
 
 def test_a_moved_environment_is_made_again_and_keeps_foreign_files(place: Path) -> None:
