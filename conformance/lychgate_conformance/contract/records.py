@@ -42,7 +42,7 @@ class Records:
         if missing:
             text = f"{self.named(missing[0])} is lost"
             remark = f"{self._label(missing[0])} is missing"
-            return Violation(Effect.LOST, self.adder, text, remark=remark)
+            return Violation(Effect.LOST, self.adder, text, remark=remark, record_id=missing[0])
 
         in_some_list = reduce(operator.or_, counts)
         surplus = list(shown_ids - in_some_list)
@@ -56,7 +56,7 @@ class Records:
                 expected = dict(known)[key]
                 text = f"{self.named(key)} holds {short(content)}, and not {short(expected)}"
                 remark = f"{self._label(key)} has the wrong content"
-                return Violation(Effect.CHANGED, self.adder, text, remark=remark)
+                return Violation(Effect.CHANGED, self.adder, text, remark=remark, record_id=key)
         return None
 
     def _surplus(self, key: Hashable, shown: Sequence[Record]) -> Violation:
@@ -69,9 +69,9 @@ class Records:
         # Equal copies are one record that was stored twice. Otherwise an old record has come back.
         if len(set(contents)) < len(contents):
             text = f"{self.named(key)} is there twice"
-            return Violation(Effect.DUPLICATED, self.adder, text, remark=remark)
+            return Violation(Effect.DUPLICATED, self.adder, text, remark=remark, record_id=key)
         text = f"{self.named(key)} is there, although it was removed or never added"
-        return Violation(Effect.CAME_BACK, self.remover, text, remark=remark)
+        return Violation(Effect.CAME_BACK, self.remover, text, remark=remark, record_id=key)
 
     def _label(self, key: Hashable) -> str:
         """Name a record as a history does. A bare number would read like a count."""

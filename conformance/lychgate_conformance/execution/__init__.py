@@ -5,6 +5,7 @@ target      is the backend under test, with its pool of workers
 worker      is one adapter process, as the suite sees it
 launch      turns a forked child into that process
 injector    holds a worker's system calls, and makes them fail or end early
+commands    names the request that a held call sends to a server
 commute     finds the pauses that would only repeat another
 roles       gives files names that are the same in every run
 server      starts and stops the server of `--server`
