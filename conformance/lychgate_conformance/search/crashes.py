@@ -36,11 +36,15 @@ from lychgate_conformance.recorder.recording import Step, without_rebuilt
 
 def violation_of(backend: BackendUnderTest, run: Run, start: States) -> Violation | None:
     """Return what is wrong with a run on a store that began in one of these states, if anything."""
+    violation = run.stopped
     try:
         judge(backend.model, run.history, start)
-    except Violation as violation:
-        return violation
-    return run.stopped
+    except Violation as wrong_result:
+        violation = wrong_result
+
+    if violation is not None:
+        backend.deadline.note_failure()
+    return violation
 
 
 class Crashes:

@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
 
+from lychgate_conformance.durations import duration
 from lychgate_dev.real_disks import jobs, page, report
 from lychgate_dev.real_disks.blocklog import WriteBounds
 from lychgate_dev.real_disks.filesystems import FILE_SYSTEMS, FileSystem
@@ -22,7 +23,6 @@ from lychgate_dev.real_disks.real import variants
 from lychgate_tools import ui
 from lychgate_tools.litmus.program import Litmus
 from lychgate_tools.litmus.programs import BY_NAME
-from lychgate_tools.options import duration
 from lychgate_tools.ui import (
     ExitCode,
     Progress,

@@ -18,8 +18,8 @@ from lychgate.disk.foreign import TASK_FILE, check_names, not_understood
 from lychgate.disk.names import check_prefix
 from lychgate.disk.os_fs import OsFs
 from lychgate.stats import Stats
+from lychgate_conformance.durations import duration_or_zero
 from lychgate_tools.operate.directory import is_database, require_directory
-from lychgate_tools.options import duration_or_zero
 from lychgate_tools.ui import ExitCode, Status, UserError, print_json, verdict
 
 EXAMPLE = "lychgate depth storage --late 60"
