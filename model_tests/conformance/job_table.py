@@ -139,3 +139,43 @@ class HandoffInTwoSteps(JobTable):
         self.change(task_id, "DELETE FROM jobs")
         insert = "INSERT INTO jobs (id, value, failed) VALUES (?, ?, 1)"
         self.sql(insert, int(task_id), json.dumps(details[0]))
+
+
+class AtMostOnce(JobTable):
+    """A correct variant. Like huey, it never runs the job of a dead worker again."""
+
+    capabilities = {**JobTable.capabilities, "redelivers": False}
+
+    def pending_tasks(self) -> list[Any]:
+        self.lease_s = 10**9
+        return super().pending_tasks()
+
+
+class AtMostOnceWithoutFsync(AtMostOnce):
+    capabilities = {**AtMostOnce.capabilities, "survives_host_crash": True}
+
+    def add_task(self, task: object, *, publish_at: float | None, task_id: str | None) -> str:
+        self.sql("PRAGMA synchronous = OFF")
+        return super().add_task(task, publish_at=publish_at, task_id=task_id)
+
+
+class FreesWhatItRuns(Renewing):
+    """A correct variant. Like Dramatiq, it frees only the jobs that it knows of when it closes."""
+
+    capabilities = {**Renewing.capabilities, "close_frees": True}
+
+    def close(self) -> None:
+        for task_id in self.running:
+            free = "UPDATE jobs SET owner = NULL WHERE id = ? AND owner = ?"
+            self.sql(free, int(task_id), self.name)
+        super().close()
+
+
+class ListsTwice(JobTable):
+    def pending_tasks(self) -> list[Any]:
+        return super().pending_tasks() * 2
+
+
+class RemovesNothing(JobTable):
+    def remove_task(self, task_id: str) -> None:
+        self.retry(task_id, 0)

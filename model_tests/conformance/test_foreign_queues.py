@@ -9,9 +9,13 @@ import pytest
 from lychgate_conformance import Options, Report, Target, run
 from lychgate_conformance.contract.linearizability import Effect
 from lychgate_conformance.report.finding_text import finding_text
+from lychgate_conformance.report.text import as_text
+from lychgate_conformance.search.plan import sweeps
+from lychgate_conformance.suite import opened
 from lychgate_selftest.stores.unusual import OwnIds
 from model_tests.conformance import job_table
 from model_tests.conformance.small_stores import Folder
+from model_tests.harness.needs import needs_injector, needs_strace
 
 
 def report_on(store: Any, scenario: str, kind: str = "calls") -> Report:
@@ -96,6 +100,7 @@ class Limited(Folder):
         (job_table.JobTable, "release", "close_frees=no"),
         (job_table.JobTable, "task:a pending wait tick wait 2/pending", "heartbeats=no"),
         (job_table.JobTable, "task:a task:b pending dead:b dead:a", "list_order=any"),
+        (job_table.AtMostOnce, "claim", "redelivers=no"),
         (Limited, "open 2/open", "multi_process=no"),
         (Limited, "task:nul", "any_text=no"),
         (Limited, f"task:a,task={2**80 + 1}", "exact_numbers=no"),
@@ -114,3 +119,51 @@ def test_a_finding_does_not_question_what_was_declared() -> None:
     target = Target(job_table.JobTable, {"close_frees": True})
     [finding] = run(target, Options(kinds=("calls",), scenario="release", shrinks=False)).findings
     assert finding.allowed_by == ()
+
+
+def test_the_verdict_on_a_queue_that_does_not_redeliver_says_what_that_costs() -> None:
+    verdict = as_text(report_on(job_table.AtMostOnce, "claim,sweep")).splitlines()[-1]
+    assert verdict.startswith("ok: ") and "a crash may lose a task" in verdict
+
+
+@needs_strace
+def test_such_a_queue_must_still_keep_the_tasks_that_nobody_has_claimed() -> None:
+    report = report_on(job_table.AtMostOnceWithoutFsync, "open | task:a |", "power-cut")
+    assert ("add_task", Effect.LOST) in [(each.operation, each.effect) for each in report.findings]
+
+
+@needs_injector
+def test_close_need_not_free_a_task_of_which_the_worker_has_never_heard() -> None:
+    report = report_on(job_table.FreesWhatItRuns, "task:a | pending | wait close", "error")
+    assert report.exit_code == 0, as_text(report)
+
+
+@pytest.mark.parametrize(
+    ("store", "text"),
+    [
+        (job_table.ListsTwice, "the task 'a' is handed out twice in one batch"),
+        (job_table.RemovesNothing, "the task 'a' is handed out again after it was removed"),
+    ],
+)
+def test_a_finding_names_the_task_by_its_key_and_shows_its_id_once(store: Any, text: str) -> None:
+    [finding] = report_on(store, "task:a pending done:held").findings
+    assert finding.text == text
+    assert finding.history[0][:3] == (1, "add_task(new 'a', publish_at=<past>)", "id '1'")
+    assert finding_text(finding).count("'1'") == 1
+
+
+def test_a_long_history_omits_only_calls_about_other_tasks() -> None:
+    noise = "later:x " * 20
+    scenario = f"{noise} task:a pending 2/task:b 2/pending {noise} done:held {noise}"
+    [finding] = report_on(job_table.RemovesNothing, scenario).findings
+
+    text = finding_text(finding)
+    assert "calls omitted" in text and "add_task(new 'a'" in text and "remove_task('a')" in text
+    # Worker 1 does not hold `b`, and `x` is not due.
+    assert sum("remove_task" in event.action for event in finding.history) == 1
+
+
+def test_scenarios_and_races_can_be_chosen_together() -> None:
+    with opened(Target(job_table.JobTable)) as backend:
+        chosen = sweeps(backend, Options(["pause"], "claim,race-new"))
+    assert [sweep.name for sweep in chosen] == ["claim", "race-new"]

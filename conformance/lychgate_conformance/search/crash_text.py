@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from lychgate_conformance.contract.linearizability import Call
 from lychgate_conformance.powercut.micro_ops import ROOT, Scope
 from lychgate_conformance.powercut.replay import Cut
 from lychgate_conformance.powercut.timeline import MissingSync
 from lychgate_conformance.search.crash_site import crash_site
 from lychgate_conformance.search.crashes import Crashes
 from lychgate_conformance.search.finding import Event
+from lychgate_conformance.search.focus import Focus
 from lychgate_conformance.search.history_text import call_text, events_of
 
 _LOSSES_MAX = 6
@@ -28,20 +30,27 @@ def file_text(crashes: Crashes, sync: MissingSync) -> str:
     return f"the {kind} {crashes.replay.path_of(sync.inode, sync.at)}"
 
 
-def events_until_crash(crashes: Crashes, cut: Cut) -> list[Event]:
+def calls_until_crash(crashes: Crashes, cut: Cut) -> list[Call]:
+    """Return the calls that have begun before a crash, including those before a previous one."""
+    earlier = [] if crashes.earlier is None else calls_until_crash(*crashes.earlier)
+    return earlier + crashes.run.history[: crashes.finished_calls(cut.at) + 1]
+
+
+def events_until_crash(crashes: Crashes, cut: Cut, focus: Focus) -> list[Event]:
     """Return the events up to a crash, beginning before the previous crash if there is one."""
     events = []
     if crashes.earlier is not None:
         first, first_cut = crashes.earlier
-        events += events_until_crash(first, first_cut)
+        events += events_until_crash(first, first_cut, focus)
 
     history = crashes.run.history
     finished = crashes.finished_calls(cut.at)
-    events += events_of(crashes.run, history[:finished])
+    events += events_of(crashes.run, history[:finished], focus)
     # Right after a reply, the next call has done nothing, and would only distract.
     if finished < len(history) and cut.at not in crashes.replay.reports:
         call = history[finished]
-        events.append(Event(call.operation.worker, call_text(call), "in progress", is_fault=True))
+        action = call_text(call, focus)
+        events.append(Event(call.operation.worker, action, "in progress", is_fault=True))
 
     crash = "the server is killed" if crashes.is_kill else "power cut"
     damage = _damage_text(crashes, cut)

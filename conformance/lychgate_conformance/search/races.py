@@ -13,7 +13,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import NamedTuple
 
-from lychgate_conformance.contract.linearizability import Call, Violation
+from lychgate_conformance.contract.linearizability import Call
 from lychgate_conformance.contract.scenario import Operations, Scenario, parse_operations
 from lychgate_conformance.errors import NotTested
 from lychgate_conformance.execution.runner import Run, ending, running
@@ -21,6 +21,7 @@ from lychgate_conformance.execution.target import BackendUnderTest
 from lychgate_conformance.search import budget
 from lychgate_conformance.search.crashes import violation_of
 from lychgate_conformance.search.finding import Cause, Event, Kind, Trigger
+from lychgate_conformance.search.focus import Focus
 from lychgate_conformance.search.history_text import events_until
 from lychgate_conformance.search.pool import processors
 from lychgate_conformance.search.trial import Trial, finding_of, new_store, try_history
@@ -106,17 +107,18 @@ def try_race(backend: BackendUnderTest, name: str) -> Trial:
 
     finding = finding_of(backend, runner.run, violation, Kind.PAUSE, name)
     cause = Cause(Trigger.RACE, f"Workers 1 to 3 compete at the same moment for {race.state}.")
-    history = _failed_round(runner.run, round_starts, violation)
+    focus = Focus(backend.model, runner.run.history, violation)
+    history = _failed_round(runner.run, round_starts, focus)
     return Trial(runner.run, [replace(finding, cause=cause, scenario=None, history=history)])
 
 
-def _failed_round(run: Run, round_starts: list[int], violation: Violation) -> tuple[Event, ...]:
+def _failed_round(run: Run, round_starts: list[int], focus: Focus) -> tuple[Event, ...]:
     """Return the events of the round that shows a violation. Each round has a task of its own."""
-    wrong_call = violation.call or run.history[-1]
+    wrong_call = focus.violation.call or run.history[-1]
     earlier_calls = sum(call.begun < wrong_call.begun for call in run.history)
     start = max((index for index in round_starts if index <= earlier_calls), default=0)
     from_that_round = replace(run, history=run.history[start:])
-    return tuple(events_until(from_that_round, violation))
+    return tuple(events_until(from_that_round, focus))
 
 
 def _is_winning_claim(call: Call) -> bool:

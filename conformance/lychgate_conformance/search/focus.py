@@ -1,0 +1,84 @@
+"""What a finding calls its tasks, and which calls concern the task that has gone wrong.
+
+A store that chooses its own ids often chooses UUIDs, which nobody can follow through a history. So
+a finding calls each task by its key in the scenario, and shows the store's id only once.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Hashable, Sequence
+
+from lychgate_conformance.contract.linearizability import Call, Model, Violation
+from lychgate_conformance.contract.own_ids import listed_id
+from lychgate_conformance.contract.records import short
+from lychgate_conformance.contract.scenario import Json
+
+
+class Focus:
+    """A violation in the words of a finding, and the names of the tasks in its history."""
+
+    def __init__(self, model: Model, history: Sequence[Call], violation: Violation) -> None:
+        """Name the tasks of a history, which includes all earlier runs on the same store."""
+        self.violation = violation
+        self.new_names: dict[int, str] = {}
+        """The name of each task whose id the store chose, by the start of the call that adds it."""
+        self._names: dict[Hashable, str] = {}
+        self._model = model
+
+        uses: Counter[str] = Counter()
+        for index, call in enumerate(history):
+            key = call.operation.key
+            if call.method != "add_task" or call.request["task_id"] is not None or not key:
+                continue
+            uses[key] += 1
+            name = key if uses[key] == 1 else f"{key}#{uses[key]}"
+            self.new_names[call.begun] = name
+
+            task_id = listed_id(call, history[index:]) if call.is_uncertain else call.result
+            if task_id is not None:
+                self._names.setdefault(task_id, name)
+
+        # The judge knows only ids, and has written that of the wrong task in these two lengths.
+        wrong_id = violation.record_id
+        wrong_name = short(self.name_of(wrong_id), 24)
+        self.text = violation.text
+        self.remark = violation.remark
+        if wrong_id in self._names:
+            self.text = self.text.replace(short(wrong_id, 40), wrong_name, 1)
+            self.remark = self.remark.replace(short(wrong_id, 24), wrong_name, 1)
+
+    def name_of(self, task_id: Hashable) -> Hashable:
+        """Return the name of a task, which is its id unless the store has chosen that."""
+        return self._names.get(task_id, task_id)
+
+    def is_wrong(self, call: Call) -> bool:
+        """Tell whether a call shows the violation. The judge may have copied that call."""
+        return self.violation.call is not None and self.violation.call.begun == call.begun
+
+    def concerns(self, call: Call) -> bool:
+        """Tell whether a call has shown the task that has gone wrong, or may have changed it."""
+        task_ids = {self.violation.record_id} - {None}
+        if not task_ids and self.violation.call is not None:
+            task_ids = _ids_in(self.violation.call.request)
+
+        named = _ids_in(call.request)
+        if task_ids & (named | _ids_in(call.result)):
+            return True
+
+        # A claim, a sweep, the end of a worker and time itself change tasks without naming them.
+        is_about_another = bool(named) or call.method == "add_task"
+        may_change_any = not is_about_another and call.method not in self._model.reads
+        return self._model.capabilities.claims and may_change_any
+
+
+def _ids_in(value: Json) -> set[Hashable]:
+    """Return the ids of the tasks, or the numbers of the items, in a request or a result."""
+    match value:
+        case str(record_id) | {"task_id": str(record_id)}:
+            return {record_id}
+        case {"seq": int(number)}:
+            return {number}
+        case list(records) | {"task_ids": list(records)}:
+            return set().union(*map(_ids_in, records))
+    return set()

@@ -1,0 +1,65 @@
+"""A time limit gives a verdict on the runs so far, and that verdict says that it is partial."""
+
+from __future__ import annotations
+
+import time
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from lychgate_conformance import Kind, Options, Report, Signature, Target, run
+from lychgate_conformance.contract.linearizability import Effect
+from lychgate_conformance.report.data import as_junit
+from lychgate_conformance.report.text import as_text
+from model_tests.conformance import job_table
+from model_tests.conformance.inner_pytest import run_pytest
+
+LIMIT_S = 2
+pytestmark = pytest.mark.timed  # The first short run must end within the limit.
+
+
+def cut_short(store: Any, **options: Any) -> Report:
+    """Run the suite, and use up the time as soon as its first step has ended."""
+
+    def wait(done: int, total: int, name: str, left_s: float) -> None:
+        if name == "calls claim":
+            time.sleep(LIMIT_S)
+
+    return run(Target(store), Options(time_limit_s=LIMIT_S, **options), wait)
+
+
+def test_a_kind_passes_as_partial_and_one_without_a_run_is_inconclusive() -> None:
+    known = {Signature(Kind.CALLS, "add_task", Effect.LOST): "a later scenario shows it"}
+    report = cut_short(job_table.JobTable, kinds=["calls", "kill"], known=known)
+
+    assert report.exit_code == 2 and not report.not_seen
+    assert as_text(report).startswith("calls  ok  1 run  (partial")
+    assert "kill: no run within the time limit" in as_text(report)
+    assert as_junit(report).count("<failure") == 1 and "1 run  (partial" in as_junit(report)
+
+
+@pytest.mark.slow
+def test_a_finding_is_shrunk_after_the_limit() -> None:
+    report = cut_short(job_table.ListsTwice)
+    assert report.exit_code == 1 and not report.is_whole
+    assert [str(finding.scenario) for finding in report.findings] == ["task:a"]
+
+
+class Hangs(job_table.JobTable):
+    def remove_task(self, task_id: str) -> None:
+        time.sleep(3600)
+
+
+@pytest.mark.slow
+def test_a_call_that_hangs_beyond_the_limit_is_a_finding() -> None:
+    options = Options(["calls"], "claim,remove-task", time_limit_s=LIMIT_S)
+    [finding] = run(Target(Hangs, call_limit_s=LIMIT_S), options).findings
+    assert finding.effect is Effect.HANGS
+
+
+@pytest.mark.slow
+def test_pytest_takes_a_time_limit(tmp_path: Path) -> None:
+    limited = ["--lychgate-backend=disk", "--lychgate-time-limit=3s", "-k", "kill or pause"]
+    done = run_pytest(tmp_path, *limited)
+    assert done.returncode == 0 and "2 passed" in done.stdout and "partial" in done.stdout
