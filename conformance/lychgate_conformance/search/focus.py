@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Hashable, Sequence
 
-from lychgate_conformance.contract.linearizability import Call, Model, Violation
-from lychgate_conformance.contract.own_ids import listed_id
+from lychgate_conformance.contract.linearizability import Call, Effect, Model, Violation
+from lychgate_conformance.contract.own_ids import NO_ID, listed_id
 from lychgate_conformance.contract.records import short
 from lychgate_conformance.contract.scenario import Json
 
@@ -24,7 +24,9 @@ class Focus:
         self.new_names: dict[int, str] = {}
         """The name of each task whose id the store chose, by the start of the call that adds it."""
         self._names: dict[Hashable, str] = {}
+        self._added_at: dict[Hashable, int] = {}
         self._model = model
+        self._has_dead_tasks = any(call.method == "add_dead_task" for call in history)
 
         uses: Counter[str] = Counter()
         for index, call in enumerate(history):
@@ -38,6 +40,7 @@ class Focus:
             task_id = listed_id(call, history[index:]) if call.is_uncertain else call.result
             if task_id is not None:
                 self._names.setdefault(task_id, name)
+                self._added_at.setdefault(task_id, call.begun)
 
         # The judge knows only ids, and has written that of the wrong task in these two lengths.
         wrong_id = violation.record_id
@@ -56,6 +59,12 @@ class Focus:
         """Tell whether a call shows the violation. The judge may have copied that call."""
         return self.violation.call is not None and self.violation.call.begun == call.begun
 
+    def is_noise(self, call: Call) -> bool:
+        """Tell whether a call without a fault has nothing to say about any task."""
+        if call.method == "list_dead_tasks":
+            return call.returned and not self._has_dead_tasks
+        return call.request.get("task_id") == NO_ID and call.code == "claim_lost"
+
     def concerns(self, call: Call) -> bool:
         """Tell whether a call has shown the task that has gone wrong, or may have changed it."""
         task_ids = {self.violation.record_id} - {None}
@@ -66,10 +75,15 @@ class Focus:
         if task_ids & (named | _ids_in(call.result)):
             return True
 
-        # A claim, a sweep, the end of a worker and time itself change tasks without naming them.
-        is_about_another = bool(named) or call.method == "add_task"
-        may_change_any = not is_about_another and call.method not in self._model.reads
-        return self._model.capabilities.claims and may_change_any
+        if named or call.method in ("add_task", *self._model.reads):
+            return False
+        if call.ended < self._added_at.get(self.violation.record_id, 0):
+            return False
+        if call.method == "pending_tasks":  # It may have taken the task without returning it.
+            return self.violation.effect is Effect.LOST
+
+        # A sweep, the end of a worker and time itself end claims without naming their tasks.
+        return self._model.capabilities.claims
 
 
 def _ids_in(value: Json) -> set[Hashable]:
