@@ -35,7 +35,7 @@ def test_a_kind_passes_as_partial_and_one_without_a_run_is_inconclusive() -> Non
 
     assert report.exit_code == 2 and not report.not_seen
     assert as_text(report).startswith("calls  ok  1 run  (partial")
-    assert "kill: no run within the time limit" in as_text(report)
+    assert "kill: no scenario was tested" in as_text(report)
     assert as_junit(report).count("<failure") == 1 and "1 run  (partial" in as_junit(report)
 
 
