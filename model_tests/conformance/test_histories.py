@@ -79,12 +79,12 @@ def test_a_headline_names_an_item_and_not_its_reply() -> None:
             b"*1\r\n$5\r\nMULTI\r\n*2\r\n$3\r\nDEL\r\n$6\r\nSECRET\r\n*1\r\n$4\r\nEXEC\r\n",
             "MULTI DEL EXEC",
         ),
-        (b"Q\0\0\0ASELECT ' SECRET ' FROM jobs\0", "SELECT"),
+        (b"Q\0\0\0Aselect ' SECRET ' from jobs for update\0", "SELECT FOR UPDATE"),
         (b"\7\0\0\0\3COMMIT", "COMMIT"),
         # Even a password that is itself a command stays hidden.
         (b"*2\r\n$4\r\nAUTH\r\n$5\r\nWATCH\r\n", ""),
-        (b"p\0\0\0\nWATCH\0", ""),
-        (b"Q\0\0\0\0CREATE ROLE ada PASSWORD 'a WATCH b'\0", ""),
+        (b"p\0\0\0\nBEGIN\0", ""),
+        (b"Q\0\0\0\0CREATE ROLE ada PASSWORD 'a BEGIN b'\0", ""),
     ],
 )
 def test_a_request_is_named_only_by_its_commands(sent: bytes, name: str) -> None:

@@ -16,7 +16,6 @@ _REDIS = """
     ZADD ZREM ZSCORE ZPOPMIN ZRANGE ZRANGEBYSCORE ZREVRANGEBYSCORE ZREMRANGEBYSCORE
     XADD XACK XDEL XREADGROUP XCLAIM XAUTOCLAIM
 """
-_COMMANDS = frozenset(_SQL.split() + _REDIS.split())
 _COMMANDS_MAX = 4
 
 _LOGIN = re.compile(r"\Ap\0|\bauth\b|password|\bidentified\b", re.IGNORECASE)
@@ -31,8 +30,10 @@ def commands_in(request: bytes) -> str:
     if _LOGIN.search(text):
         return ""
 
-    words = re.split(r"[\0- ;(]", _QUERY_HEADER.sub("", text))
-    commands = [word for word in dict.fromkeys(words) if word in _COMMANDS]
+    is_redis = text.startswith("*")
+    known = _REDIS.split() if is_redis else [*_SQL.split(), "FOR UPDATE"]
+    words = re.findall(r"FOR UPDATE|[^\0- ;(]+", _QUERY_HEADER.sub("", text).upper())
+    commands = [word for word in dict.fromkeys(words) if word in known]
     if len(commands) > _COMMANDS_MAX:
         commands[_COMMANDS_MAX - 1 : -1] = ["…"]
     return " ".join(commands)

@@ -35,7 +35,10 @@ from lychgate_conformance.recorder.recording import Step, without_rebuilt
 
 
 def violation_of(backend: BackendUnderTest, run: Run, start: States) -> Violation | None:
-    """Return what is wrong with a run on a store that began in one of these states, if anything."""
+    """Return what is wrong with a run on a store that began in one of these states, if anything.
+
+    A time limit must not hide a violation, so it then lets the current step of the search finish.
+    """
     violation = run.stopped
     try:
         judge(backend.model, run.history, start)
