@@ -412,8 +412,8 @@ def search(storage: str, examples: int, *, shrinks: bool = True, repeatable: boo
     """Run the machine on one kind of store, and raise the failure that it finds."""
 
     def new_machine() -> QueueMachine:
-        # A worker collects garbage after a task has failed. It would spend half of the test's time
-        # on searching what Hypothesis remembers of earlier examples, so we hide that from it.
+        # Hypothesis makes a machine part of a cycle, which only a full collection frees. That would
+        # be slow if it searched what Hypothesis remembers of earlier examples, so we hide this.
         gc.collect()
         gc.freeze()
 
