@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from lychgate_conformance.mutants import Mutant, catalogue, planted
-from model_tests.derived.queue.failing_calls import fail_each_step
+from model_tests.derived.queue.failing_calls import Sweep, fail_each_step
 from model_tests.derived.queue.machine import quiet, search  # noqa: F401
 from model_tests.derived.queue.stories import sweep
 from model_tests.harness.machines import machine_of
@@ -38,7 +38,7 @@ def test_the_specification_rejects_a_story_with_a_bug(bug: Mutant) -> None:
 def test_the_comparison_with_the_store_finds_a_bug(bug: Mutant) -> None:
     call, storage = bug.notes["call"].split()
     with planted(bug), pytest.raises(AssertionError, match=bug.notes["finds"]):
-        fail_each_step(call, storage, "inside")
+        fail_each_step(call, Sweep(storage, "error"))
 
 
 def test_hypothesis_shrinks_a_failure_of_the_queue_to_a_few_steps() -> None:
