@@ -13,7 +13,14 @@ from dataclasses import replace
 from itertools import chain, islice
 
 from lychgate_conformance.crash_tester.checker import CommandChecker, Question
-from lychgate_conformance.crash_tester.findings import CrashVerdict, Finding, Outcome, short, some
+from lychgate_conformance.crash_tester.findings import (
+    SAME_CONTENTS,
+    CrashVerdict,
+    Finding,
+    Outcome,
+    short,
+    some,
+)
 from lychgate_conformance.crash_tester.record import ProgramRun
 from lychgate_conformance.crash_tester.rule import changed_files
 from lychgate_conformance.errors import NotTested
@@ -83,6 +90,12 @@ def judge_by(
             "The checker accepts even an empty directory, and files that are empty or full of "
             "garbage. Make it read the files of the crash state."
         )
+
+    # Nor can the checker tell a lost save from a kept one, if both have the same bytes.
+    before = search.question(Cut(0)).files.by_path()
+    after = last.files.by_path()
+    if not verdict.findings and all(before.get(path) == after.get(path) for path in search.paths):
+        verdict.not_judged.append(SAME_CONTENTS.format("every file"))
     return verdict.complete(run)
 
 
