@@ -123,11 +123,12 @@ def test_a_clause_that_no_model_reaches_is_named_by_its_line(
 
 
 @pytest.mark.slow
-def test_a_condition_that_cannot_be_watched_is_reported_as_not_judged(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+@pytest.mark.parametrize(("checked", "doubtful"), [("Hidden", "Hidden"), ("Apart Plain", "Apart")])
+def test_only_a_condition_that_cannot_be_watched_causes_a_warning(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], checked: str, doubtful: str
 ) -> None:
-    assert main(_write(tmp_path, 2, "INVARIANT Hidden")) == ExitCode.OK
-    assert re.search(r"(?m)^may be vacuous: Hidden ", capsys.readouterr().out)
+    assert main(_write(tmp_path, 2, f"INVARIANTS {checked}")) == ExitCode.OK
+    assert f"may be vacuous: {doubtful} (not analysed)" in capsys.readouterr().out
 
 
 @pytest.mark.slow
