@@ -517,8 +517,10 @@ class Judge:
                 lines.append(f"  {position:5}  at {now:.3f}  {str(event)[:200]}")
 
         states = sorted({_describe(guess) for guess in task.guesses})
-        lines.append(f"The task could be in these states (at most 12 of {len(states)} are shown):")
-        return Rejected(f"Task {name} {reason}.", "\n".join(lines + states[:12]))
+        lines += ["The task could be in these states:", *states[:12]]
+        if hidden := states[12:]:
+            lines.append(f"  and {len(hidden)} more")
+        return Rejected(f"Task {name} {reason}.", "\n".join(lines))
 
 
 def _describe(guess: Guess) -> str:

@@ -255,6 +255,17 @@ class SpecMachine(stateful.RuleBasedStateMachine):
     def take(self, edge: Edge) -> None:
         getattr(self, edge.rule)(**edge.arguments)
 
+    @property
+    def last_action(self) -> str:
+        return action_of(self.taken[-1].rule) if self.taken else "Init"
+
+    def compare(self, variable: str, real: object, specified: object) -> None:
+        """Fail with the last step and both values, unless the code has the specified value."""
+        assert real == specified, (
+            f"after {self.last_action}, {variable} is {real} in the engine, "
+            f"but {specified} in the specification"
+        )
+
     def check(self) -> None:
         for invariant in _invariants(type(self)):
             invariant(self)
