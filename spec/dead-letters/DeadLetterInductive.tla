@@ -5,6 +5,8 @@
 (* model_tests/derived/proofs/dead_letter_proof.py has this invariant with the same names, *)
 (* and Z3 proves it for any number of workers, threads and tasks.  The proof assumes an    *)
 (* honest fsync, an atomic rename, and that each change of a WAL is one durable step.      *)
+(* The last needs fsync_frequency=0.  By default, a power cut may undo the enqueues of the *)
+(* last half second.                                                                       *)
 (*******************************************************************************************)
 EXTENDS DeadLetter
 

@@ -91,7 +91,10 @@ def _part(part: Part) -> str:
 
 
 def _limits(reports: Reports) -> Iterator[str]:
-    """Yield a phrase for each thing that the machine or the suite has not tried."""
+    """Yield a phrase for each thing that TLC, the machine or the suite has not tried."""
+    if reports.tlc:
+        yield "TLC: the default `fsync_frequency`, where a power cut may undo 0.5 s of enqueues"
+
     if reports.machine:
         for row in reports.machine["models"]:
             if not row["failure"] and row["taken"] < row["edges"]:
