@@ -3,8 +3,7 @@
 `./dev --help` lists them. They may import the three installed packages, which import nothing from
 here.
 
-    main_job/    is `./run`, which runs TLC, the Hypothesis machine and the suite
-    verdicts/    judges each protocol by their reports, and writes the verdict page
+    run/         is `./run`, which judges each protocol with TLC, the machine and the suite
     walk         tests the engine along TLC's state graphs
     mutants      checks that the suite catches each deliberate bug
     bench/       compares the engine's speed with that of other queues

@@ -14,7 +14,7 @@ DEV = Program(
     example="./dev walk DeadLetterAlone",
     groups={
         "check the engine against the specification": {
-            "run": Subcommand("main_job.command", "do what ./run does", script="./run"),
+            "run": Subcommand("run.command", "do what ./run does", script="./run"),
             "walk": Subcommand("walk", "test the engine along TLC's state graphs"),
             "mutants": Subcommand("mutants", "check that the suite catches deliberate bugs"),
         },

@@ -15,7 +15,7 @@ from lychgate_conformance.execution.target import BackendUnderTest
 from lychgate_conformance.powercut.micro_ops import DataOp
 from lychgate_conformance.powercut.replay import Cut
 from lychgate_conformance.search import budget
-from lychgate_conformance.search.crashes import Crashes
+from lychgate_conformance.search.power_cuts.crashes import Crashes
 
 
 @dataclass(frozen=True)

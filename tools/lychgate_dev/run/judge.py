@@ -11,7 +11,7 @@ from enum import Enum
 from typing import Any, NamedTuple
 
 from lychgate_dev import walk
-from lychgate_dev.verdicts.protocols import MODEL, PROTOCOLS, TWO_TASKS, Protocol
+from lychgate_dev.run.protocols import MODEL, PROTOCOLS, TWO_TASKS, Protocol
 from lychgate_tools.ui import counted
 
 Report = Mapping[str, Any]

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from lychgate_dev import walk
-from lychgate_dev.main_job.parts import Part
-from lychgate_dev.verdicts.judge import Report
+from lychgate_dev.run.judge import Report
+from lychgate_dev.run.parts import Part
 from lychgate_tools.ui import ExitCode, Status, counted
 
 

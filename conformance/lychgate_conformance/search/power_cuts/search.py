@@ -9,10 +9,10 @@ from lychgate_conformance.contract.linearizability import Effect, Violation
 from lychgate_conformance.powercut.fix import within
 from lychgate_conformance.powercut.replay import Cut
 from lychgate_conformance.powercut.timeline import MissingSync, Timeline, sync_for
-from lychgate_conformance.search.crash_cause import BadState, find_cause
-from lychgate_conformance.search.crash_sample import sampled_cuts
-from lychgate_conformance.search.crashes import Crashes
-from lychgate_conformance.search.missing_syncs import assuming
+from lychgate_conformance.search.power_cuts.cause import BadState, find_cause
+from lychgate_conformance.search.power_cuts.crashes import Crashes
+from lychgate_conformance.search.power_cuts.missing_syncs import assuming
+from lychgate_conformance.search.power_cuts.sample import sampled_cuts
 
 
 class _WayToFail(NamedTuple):

@@ -12,8 +12,8 @@ from lychgate_conformance.powercut.micro_ops import DataOp, Sync
 from lychgate_conformance.powercut.replay import Cut
 from lychgate_conformance.powercut.timeline import Timeline
 from lychgate_conformance.search import budget
-from lychgate_conformance.search.crash_site import crash_site
-from lychgate_conformance.search.crashes import Crashes
+from lychgate_conformance.search.power_cuts.crashes import Crashes
+from lychgate_conformance.search.power_cuts.site import crash_site
 
 
 def sampled_cuts(

@@ -18,10 +18,10 @@ from lychgate_conformance.powercut.micro_ops import (
     entry_of,
 )
 from lychgate_conformance.powercut.timeline import Timeline, sync_for
-from lychgate_conformance.search.crash_site import crash_site
-from lychgate_conformance.search.crash_text import system_call_text
-from lychgate_conformance.search.crashes import Crashes
 from lychgate_conformance.search.finding import Trigger
+from lychgate_conformance.search.power_cuts.crashes import Crashes
+from lychgate_conformance.search.power_cuts.site import crash_site
+from lychgate_conformance.search.power_cuts.text import system_call_text
 
 
 class MissingSyncPattern(NamedTuple):

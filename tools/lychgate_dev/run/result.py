@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from lychgate_dev.main_job.outcomes import Outcome
-from lychgate_dev.main_job.parts import all_parts
-from lychgate_dev.verdicts import judge
+from lychgate_dev.run import judge
+from lychgate_dev.run.outcomes import Outcome
+from lychgate_dev.run.parts import all_parts
 from lychgate_tools.ui import ExitCode, Status, counted
 
 # A failed check outweighs one that could not run.

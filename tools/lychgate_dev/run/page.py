@@ -10,7 +10,7 @@ from typing import NamedTuple
 from urllib.parse import quote
 
 from lychgate_dev import walk
-from lychgate_dev.verdicts.judge import (
+from lychgate_dev.run.judge import (
     CHECKS,
     Report,
     Reports,
@@ -19,7 +19,7 @@ from lychgate_dev.verdicts.judge import (
     results_by_model,
     rows,
 )
-from lychgate_dev.verdicts.protocols import MODEL, TWO_TASKS, Protocol
+from lychgate_dev.run.protocols import MODEL, TWO_TASKS, Protocol
 from lychgate_tools.tlc.spec_dir import given_spec
 from lychgate_tools.tlc.values import parse
 from lychgate_tools.traces import draw, frame, from_dead_letter

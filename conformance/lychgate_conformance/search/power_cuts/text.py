@@ -6,11 +6,11 @@ from lychgate_conformance.contract.linearizability import Call
 from lychgate_conformance.powercut.micro_ops import ROOT, Scope
 from lychgate_conformance.powercut.replay import Cut
 from lychgate_conformance.powercut.timeline import MissingSync
-from lychgate_conformance.search.crash_site import crash_site
-from lychgate_conformance.search.crashes import Crashes
 from lychgate_conformance.search.finding import Event
 from lychgate_conformance.search.focus import Focus
 from lychgate_conformance.search.history_text import call_text, events_of
+from lychgate_conformance.search.power_cuts.crashes import Crashes
+from lychgate_conformance.search.power_cuts.site import crash_site
 
 _LOSSES_MAX = 6
 """A description only counts any further losses."""

@@ -11,12 +11,16 @@ from lychgate_conformance.powercut.fix import prove, within
 from lychgate_conformance.powercut.micro_ops import Ack, Change, Scope
 from lychgate_conformance.powercut.replay import Cut
 from lychgate_conformance.powercut.timeline import MissingSync, Timeline, sync_for
-from lychgate_conformance.search.crash_cause import BadState
-from lychgate_conformance.search.crash_sample import sampled_cuts
-from lychgate_conformance.search.crash_text import file_text, system_call_text
-from lychgate_conformance.search.crashes import Crashes
 from lychgate_conformance.search.finding import SuggestedFix
-from lychgate_conformance.search.missing_syncs import MissingSyncPattern, assuming, pattern_of
+from lychgate_conformance.search.power_cuts.cause import BadState
+from lychgate_conformance.search.power_cuts.crashes import Crashes
+from lychgate_conformance.search.power_cuts.missing_syncs import (
+    MissingSyncPattern,
+    assuming,
+    pattern_of,
+)
+from lychgate_conformance.search.power_cuts.sample import sampled_cuts
+from lychgate_conformance.search.power_cuts.text import file_text, system_call_text
 
 
 def suggest_fix(bad: BadState, states_max: int, seed: int) -> SuggestedFix | None:

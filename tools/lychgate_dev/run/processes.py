@@ -12,8 +12,8 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from lychgate_conformance.linux import procfs
-from lychgate_dev.main_job.outcomes import Outcome, read_outcome
-from lychgate_dev.main_job.parts import CHECKOUT, Part
+from lychgate_dev.run.outcomes import Outcome, read_outcome
+from lychgate_dev.run.parts import CHECKOUT, Part
 from lychgate_tools.ui import Progress
 
 _GRACE_S = 1.2  # After Ctrl-C, a child has this long to clean up.

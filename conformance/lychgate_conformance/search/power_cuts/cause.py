@@ -14,11 +14,11 @@ from lychgate_conformance.powercut.fix import blame, within
 from lychgate_conformance.powercut.micro_ops import Change, DataOp, Scope, Sync
 from lychgate_conformance.powercut.replay import Cut
 from lychgate_conformance.powercut.timeline import MissingSync, Timeline, sync_for
-from lychgate_conformance.search.crash_text import file_text, system_call_text
-from lychgate_conformance.search.crashes import Crashes
 from lychgate_conformance.search.finding import Cause, Trigger
 from lychgate_conformance.search.history_text import fault_text
-from lychgate_conformance.search.missing_syncs import MissingSyncPattern, pattern_of
+from lychgate_conformance.search.power_cuts.crashes import Crashes
+from lychgate_conformance.search.power_cuts.missing_syncs import MissingSyncPattern, pattern_of
+from lychgate_conformance.search.power_cuts.text import file_text, system_call_text
 
 
 @dataclass(frozen=True)
