@@ -1,6 +1,6 @@
 """The SQL backend lets many workers share one database; each claims a task before it runs it.
 
-backend        has `Sql`, with the seven methods for callers without a queue
+backend        has `Sql`, with the methods of `Backend` for callers without a queue
 store          has the claims and heartbeats that a queue uses
 statements     has the SQL that both of them send
 rows           converts tasks to rows, and back

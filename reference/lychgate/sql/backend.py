@@ -3,7 +3,7 @@
     lychgate sql apply sqlite:///tasks.db     Run this once, with a role that may create tables.
     Sql("sqlite:///tasks.db")                 The application's role needs no such right.
 
-A queue uses `as_store`. The seven methods are a layer over the same statements, for callers without
+A queue uses `as_store`. The methods of `Backend` use the same statements, for callers without
 a queue. Such a caller names a claim only by its task, so the layer remembers the tokens.
 """
 
@@ -51,7 +51,7 @@ R = TypeVar("R")
 
 @dataclass(slots=True)
 class _Caller:
-    """The process that calls the seven methods. A forked child gets its own."""
+    """The process that calls the methods of `Backend`. A forked child gets its own."""
 
     id: str
     lock: Lock  # Calls that begin or end claims take turns.
@@ -404,7 +404,9 @@ class Sql:
         return {**self._stats.snapshot(), "connections": self._pool.open_count}
 
     def close(self) -> None:
-        """End the claims of the seven methods, and close the connections. It may be repeated.
+        """End the claims that the methods of `Backend` have made, and close the connections.
+
+        It may be repeated.
 
         Raises:
             SqlError: The claims may not have ended. They then end when they are stale.
