@@ -1,4 +1,4 @@
-"""The suite injects every fault that the table of kinds in docs/how-to/backends.md promises.
+"""The suite injects every fault that the table of kinds in docs/reference/conformance.md promises.
 
 Each promise has a mutant. A scenario runs under the kind of the promise and all weaker kinds, and
 the mutant must fail with the promised fault and in no run without it.
@@ -21,7 +21,7 @@ from lychgate_conformance.suite import opened
 from model_tests.harness.needs import needs_strace
 from model_tests.harness.paths import ROOT
 
-GUIDE = ROOT / "docs/how-to/backends.md"
+GUIDE = ROOT / "docs/reference/conformance.md"
 
 
 class Promise(NamedTuple):

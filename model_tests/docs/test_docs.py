@@ -27,6 +27,7 @@ import pytest
 
 from lychgate import Disk, Queue, Registry
 from lychgate.backend import Backend
+from lychgate_dev.site import save_file
 from lychgate_tools.sql_server import PostgresServer
 from model_tests.harness.needs import needs_injector, needs_strace
 from model_tests.harness.paths import ROOT
@@ -103,8 +104,10 @@ def _examples() -> Iterator[object]:
             marks.append(needs_strace)
         yield pytest.param([block], marks=marks, id=name)
     for page in other_pages:
-        marks = [] if page.name == "first-queue.md" else [pytest.mark.slow]
-        yield pytest.param(blocks(page), marks=marks, id=page.name)
+        if page.name == "first-queue.md":  # Its stores stay, and a reader may go through it again.
+            yield pytest.param(blocks(page) * 2, id=page.name)
+        else:
+            yield pytest.param(blocks(page), marks=pytest.mark.slow, id=page.name)
 
 
 @pytest.fixture
@@ -276,6 +279,8 @@ def test_links_lead_somewhere(page: Path) -> None:
             continue
         path, _, anchor = target.partition("#")
         linked = (page.parent / path).resolve() if path else page
+        if linked == ROOT / "reports" / save_file.FILE:
+            continue  # `./run` writes the puzzle.
         assert linked.exists(), f"{page.name}: {target}"
         if linked.suffix != ".md" and re.fullmatch(r"L\d+", anchor):
             continue  # The anchor is a line of a source file.
@@ -288,7 +293,7 @@ def _text(name: str) -> str:
 
 def test_the_guide_for_authors_quotes_the_contract() -> None:
     assert inspect.getsource(Backend).removeprefix("@runtime_checkable\n") in _text(
-        "how-to/backends.md"
+        "reference/conformance.md"
     )
 
 

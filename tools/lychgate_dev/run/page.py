@@ -20,6 +20,7 @@ from lychgate_dev.run.judge import (
     rows,
 )
 from lychgate_dev.run.protocols import MODEL, TWO_TASKS, Protocol
+from lychgate_dev.site import save_file
 from lychgate_tools.tlc.spec_dir import given_spec
 from lychgate_tools.tlc.values import parse
 from lychgate_tools.traces import draw, frame, from_dead_letter
@@ -72,7 +73,8 @@ def render(
 {"".join(_row(row, reports.tlc) for row in table)}
 </table>
 <p class="quiet">The protocols work together and share guarantees, so one bug can make
-several rows fail. <code>./dev site site/</code> builds the pages that explain each protocol.</p>
+several rows fail. <code>./dev site</code> builds the pages that explain each protocol.</p>
+<p>If fsync is new to you, try the puzzle <a href="{save_file.FILE}">Can you save a file?</a></p>
 <h2>Not run</h2>
 <ul>{"".join(f"<li>{draw.marked_up(text)}</li>" for text in omissions)}</ul>
 </main>

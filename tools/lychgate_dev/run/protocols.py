@@ -29,7 +29,7 @@ class Protocol(NamedTuple):
     fault_kinds: tuple[str, ...]
     """The kinds of fault under which each of these scenarios must pass."""
     suite_limit: str = ""
-    """What a pass of the suite covers, if that is less than the whole protocol."""
+    """What a pass of the suite leaves out of this protocol, if anything."""
 
 
 PROTOCOLS = (
@@ -82,7 +82,7 @@ PROTOCOLS = (
         actions=("Enqueue", "Release", "TakeOver"),
         scenarios=("adopt", "remove-task"),
         fault_kinds=("calls", "kill", "error", "pause", "power-cut"),
-        suite_limit="the other two check the order",
+        suite_limit="only TLC and Hypothesis check the order of its two steps",
     ),
 )
 

@@ -1,4 +1,4 @@
-"""`./dev site DIR` builds the site with Sphinx, from the pages and the docstrings of the checkout.
+"""`./dev site [DIR]` builds the site with Sphinx, from the pages and the docstrings of the checkout.
 
 The site consists of plain files, so it opens from the disk without a network or a server.
 
@@ -9,16 +9,19 @@ The exit code is 0 if the site was built, and 1 if Sphinx gave a warning or a li
 from __future__ import annotations
 
 import argparse
+import shutil
 import subprocess
 import sys
 import tempfile
 from pathlib import Path
 
+from lychgate_dev.chapters.chapter import ROOT
 from lychgate_dev.site.links import broken
 from lychgate_dev.site.sources import site_sources
 from lychgate_tools.ui import ExitCode, Status, UserError, counted, print_json, verdict
 
-EXAMPLE = "./dev site site/"
+EXAMPLE = "./dev site"
+_IMAGES = "docs/explanation/images"
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -26,7 +29,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "directory",
         metavar="DIR",
         type=Path,
-        help="build the site here, and create DIR if it is missing",
+        nargs="?",
+        default=ROOT / "site",
+        help="build the site here, and create DIR if it is missing (default: site/)",
     )
 
 
@@ -73,6 +78,7 @@ def _run_sphinx(target: Path) -> list[str]:
             path = Path(sources, name)
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(text, encoding="utf-8")
+        shutil.copytree(ROOT / _IMAGES, Path(sources, _IMAGES), dirs_exist_ok=True)
 
         command = [sys.executable, "-m", "sphinx", "--fail-on-warning", "--quiet", "--no-color"]
         command += ["--conf-dir", str(Path(__file__).parent), "--doctree-dir", f"{sources}/.trees"]

@@ -7,6 +7,7 @@ the power cut, and for each file system, one hexadecimal digit says what the fil
 from __future__ import annotations
 
 import json
+import re
 from functools import cache
 from itertools import permutations
 from pathlib import Path
@@ -21,6 +22,7 @@ OLD, NEW = b"o" * 40, b"n" * 100
 CALLS = "wfrd"
 """The letters stand for write, fsync of the file, rename, and fsync of the directory."""
 
+FILE = "save-a-file.html"
 ABOUT = "A program saves a file. Cut the power at any call, and see what is left."
 
 NEW_BIT, OLD_BIT, EMPTY_BIT, DAMAGED_BIT = 1, 2, 4, 8
@@ -32,6 +34,11 @@ def page() -> str:
     style, _, body = Path(__file__).with_suffix(".html").read_text("utf-8").partition("</style>")
     style = style.removeprefix("<style>")
     return frame.page("Can you save a file?", body.replace("{{data}}", data), style, ABOUT)
+
+
+def standalone_page() -> str:
+    """Return the page without its links to the rest of the site."""
+    return re.sub(r"<!-- site -->.*?<!-- /site -->", "", page(), flags=re.DOTALL)
 
 
 @cache

@@ -33,8 +33,8 @@ _PAGES = (
     "conformance/examples/README.md",
 )
 _LINK = re.compile(r"\]\(([\w./-]+)(#[\w-]+)?\)")
-# GitHub cannot run the puzzle, so the checkout links to the part of the lecture that describes it.
-_LINK_TO_PUZZLE = re.compile(r"\]\([\w./-]*#can-you-save-a-file\)")
+# GitHub cannot run the puzzle, so the checkout links to its description, or to the copy of `./run`.
+_LINK_TO_PUZZLE = re.compile(r"\]\([\w./-]*(#can-you-save-a-file|/save-a-file\.html)\)")
 _LEXERS = {".py": "python", ".tla": "tla", ".cfg": "tla", ".rb": "ruby", ".mjs": "js", ".c": "c"}
 _ABOUT_LESSONS = (
     "Each lesson is a program of a few calls. Guess how it can end, and then step through it to "
@@ -148,7 +148,7 @@ def _with_linked_files(name: str, text: str) -> dict[str, str]:
         """Point the `](FILE#ANCHOR)` of a link into the site. A source file gets a new page."""
         file, anchor = link.groups(default="")
         path = (folder / file).resolve()
-        if path.suffix == ".svg" or not path.exists():  # Sphinx reports a missing target.
+        if path.suffix in (".svg", ".png") or not path.exists():  # Sphinx reports a missing file.
             return link[0]
 
         target = _name_in_site(os.path.relpath(path, ROOT))
@@ -157,8 +157,8 @@ def _with_linked_files(name: str, text: str) -> dict[str, str]:
         pages[target] = _source_page(path)
         return f"](/{target})"
 
-    text = _LINK.sub(relink, text)
     text = _LINK_TO_PUZZLE.sub("](/save-a-file.md)", text)
+    text = _LINK.sub(relink, text)
     for lesson in LESSONS:
         command = f"`lychgate explain {lesson}`"
         text = text.replace(command, f"[{command}](/lesson-{lesson}.md)")
