@@ -1,4 +1,4 @@
-"""`./dev site [DIR]` builds the site with Sphinx, from the pages and the docstrings of the checkout.
+"""`./dev site` builds the site with Sphinx, from the pages and the docstrings of the checkout.
 
 The site consists of plain files, so it opens from the disk without a network or a server.
 
