@@ -80,6 +80,7 @@ def test_a_headline_names_an_item_and_not_its_reply() -> None:
             "MULTI DEL EXEC",
         ),
         (b"Q\0\0\0Aselect ' SECRET ' from jobs for update\0", "SELECT FOR UPDATE"),
+        (b"P\0\0\0 \0UPDATE jobs SET due = $1\0", "UPDATE"),
         (b"\7\0\0\0\3COMMIT", "COMMIT"),
         # Even a password that is itself a command stays hidden.
         (b"*2\r\n$4\r\nAUTH\r\n$5\r\nWATCH\r\n", ""),

@@ -18,7 +18,7 @@ _REDIS = """
 """
 _COMMANDS_MAX = 4
 
-_LOGIN = re.compile(r"\Ap\0|\bauth\b|password|\bidentified\b", re.IGNORECASE)
+_LOGIN = re.compile(r"\Ap\0|(?i:\bauth\b|password|\bidentified\b)")
 """PostgreSQL's password message, and the words that go with a password in Redis and in SQL."""
 _QUERY_HEADER = re.compile(r"\AQ\0...", re.DOTALL)
 """PostgreSQL puts a length before a simple query, and its last byte may look like a letter."""
