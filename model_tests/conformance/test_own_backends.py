@@ -1,6 +1,6 @@
 """Our own backends and the plain stores of the examples pass samples of the suite.
 
-`.ci/run suite` and `./run --all` run the whole suite on the disk backend and the delivery queue.
+`.ci/run suite` and `./run --all` run the whole suite on both engines and on the delivery queue.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from lychgate_conformance.report.text import as_text
 from model_tests.harness.needs import needs_strace
 
 
-@pytest.mark.parametrize("backend", ["disk", "delivery"])
+@pytest.mark.parametrize("backend", ["minimal", "disk", "delivery"])
 def test_the_engine_passes_random_calls_and_kills(backend: str) -> None:
     report = run(Target(backend), Options(scenario="random-3"))
     assert report.exit_code == 0, as_text(report)

@@ -45,7 +45,7 @@ def test_what_is_too_large_is_refused_before_anything_happens(
     store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The backend rejects a record that is too large before it makes any system call (D25)."""
-    monkeypatch.setattr("lychgate.disk.format.LINE_BYTES_MAX", 1000)
+    monkeypatch.setattr("lychgate.core.lines.LINE_BYTES_MAX", 1000)
     for call in (lambda: store.add("x" * 1000), lambda: store.add_dead("a", "x" * 1000)):
         with pytest.raises(Refused, match="the limit is 1000"):
             call()

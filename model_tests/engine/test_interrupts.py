@@ -60,7 +60,7 @@ def interrupt(
         # The real port has one mutex for the whole process. A line event can skip its release,
         # which no signal can, and later tests would then hang. So the port is interrupted only
         # where a signal could interrupt it.
-        is_port_line = event == "line" and path.endswith("os_fs.py")
+        is_port_line = event == "line" and path.endswith(("posix.py", "os_fs.py"))
         # Python 3.15 reports the return of a lock's `__enter__`, but runs no handler there.
         is_entering = event == "c_return" and getattr(argument, "__name__") == "__enter__"
         if event in events and "/reference/lychgate/" in path and not (is_port_line or is_entering):
@@ -246,7 +246,7 @@ def test_an_interrupted_delivery_queue_is_poisoned_or_right(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
     """Every item can still be claimed, and `close` frees the lock and the descriptors (L3, L11)."""
-    monkeypatch.setattr(os_fs, "_fsync", lambda fd: None)
+    monkeypatch.setattr(os, "fsync", lambda fd: None)
     seconds = count()
     options: dict[str, Any] = {"max_payload_bytes": 8, "segment_bytes": 400, "max_segments": 1}
     options["clock"] = lambda: next(seconds)

@@ -1,8 +1,9 @@
-"""The five protocols as straight-line code. `lychgate.Disk` runs on this code.
+"""The minimal engine: the five protocols as straight-line code, and a backend made of them.
 
 The files have the sections and the names of spec/DeadLetter.tla. Read them in this order:
 
-    fs             the port through which the core makes every system call
+    minimal        the seven methods of a backend, with an example
+    fs, posix      the port through which the core makes every system call, and the real calls
     lines          the checksummed lines of which both kinds of file consist
     lock           the lock, and the dirty flag in its file
     dead_letters   tail repair, append, and compaction by rename
@@ -10,5 +11,5 @@ The files have the sections and the names of spec/DeadLetter.tla. Read them in t
     wal            the write-ahead log of waiting tasks (spec/wal/Wal.tla)
 
 A comment that is only a name, such as `FsyncDir`, gives the TLA+ action of its line.
-The core imports nothing else of lychgate. Features such as group commit wrap it, in `disk/`.
+The core needs only the standard library. `lychgate.Disk` wraps the same protocols in features.
 """

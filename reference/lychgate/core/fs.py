@@ -1,7 +1,7 @@
 """The port through which the core makes every system call.
 
-Production passes in the real file system. Tests pass in a simulated one, which can stop the calling
-thread before any call, make the call fail, or cut the power.
+Production passes in the real file system, `PosixFs`. Tests pass in a simulated one, which can stop
+the calling thread before any call, make the call fail, or cut the power.
 """
 
 from __future__ import annotations
@@ -57,11 +57,7 @@ class Fs(Protocol):
         """Cut the file to `size` bytes."""
 
     def fsync(self, fd: int) -> None:
-        """Make the content of the file durable, but not its name.
-
-        The call fails with ESTALE if another program has deleted, replaced or resized the file,
-        because a worker that starts would then not find what we have written.
-        """
+        """Make the content of the file durable, but not its name."""
 
     def status(self, fd: int) -> Status:
         """Return what `fstat` says."""

@@ -14,14 +14,17 @@ from zlib import crc32
 from lychgate.core.fs import Fs, read_exactly
 
 HEADER_BYTES = 9  # The checksum and its colon come before the body.
-LINE_BYTES_MAX = 128 * 1024 * 1024  # No writer makes a longer line.
+LINE_BYTES_MAX = 128 * 1024 * 1024
 CHUNK_BYTES = 256 * 1024
 TAIL_BYTES = 4096
 
 
 def seal(body: bytes) -> bytes:
-    """Return the line for a body, which must not contain a newline."""
+    """Return the line for a body without a newline. Raise ValueError if it would be too long."""
     assert b"\n" not in body
+    size = HEADER_BYTES + len(body) + 1
+    if size > LINE_BYTES_MAX:  # Readers would take it for damage.
+        raise ValueError(f"the record has {size} bytes, but the limit is {LINE_BYTES_MAX}")
     return b"%08x:%b\n" % (crc32(body), body)
 
 

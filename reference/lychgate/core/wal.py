@@ -9,8 +9,7 @@ these lines to a new file and then deletes the old files. It is used
 
   * at the start, when the worker has no file yet;
   * for rotation, to drop the lines of finished tasks;
-  * after a write or an fsync has failed, because the content of the file is then unknown;
-  * after another program has deleted or replaced the file, which makes the next fsync fail.
+  * after a write or an fsync has failed, because the content of the file is then unknown.
 
 A worker never appends to a file that it did not create, so the log needs no tail repair.
 """
@@ -29,8 +28,8 @@ from lychgate.core.lines import complete_lines, is_valid
 
 ROTATE_BYTES = 32 * 1024 * 1024
 LINES_PER_WRITE = 1024
-NAME_PATTERN = r"0-[0-9]{8}-[0-9]+-[0-9a-f]{16}"
-"""What follows the prefix in a log's name: format version, date, process id and random digits."""
+NAME_PATTERN = r"-[0-9]{8}-[0-9]+-[0-9a-f]{16}"
+"""What follows the prefix in a log's name: the date, the process id and random digits."""
 
 Tasks = dict[bytes, bytes]
 """The line that has added each waiting task, by its key, and the oldest first."""
@@ -175,7 +174,7 @@ class Wal:
         """Create and lock a file with a new name, which becomes our newest file."""
         while True:
             date = datetime.fromtimestamp(self._fs.now(), UTC).strftime("%Y%m%d")
-            name = f"{self._prefix}0-{date}-{self._fs.pid()}-{self._fs.random(8).hex()}"
+            name = f"{self._prefix}-{date}-{self._fs.pid()}-{self._fs.random(8).hex()}"
             path = f"{self._directory}/{name}"
             fd = self._fs.open(path, OpenMode.CREATE_NEW)  # Create
             # Another worker may take the new file for an orphan before we have locked it.

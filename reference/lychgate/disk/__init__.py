@@ -10,5 +10,5 @@ format, names  say what a line contains, and what the files are called
 foreign        recognises the files of other programs and versions
 directory      creates the directory durably
 failures       turns an `OSError` into an error that says whether the call had an effect
-os_fs          implements the port `Fs` on the real file system
+os_fs          adds safeguards to the core's real file system
 """

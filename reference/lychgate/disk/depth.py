@@ -11,6 +11,7 @@ from lychgate.core.wal import Wal, replay
 from lychgate.disk.failures import Reporting
 from lychgate.disk.foreign import is_foreign_log, not_understood
 from lychgate.disk.format import WalAdd, decode_payload, parse_wal
+from lychgate.disk.names import log_prefix
 from lychgate.ids import added_at
 from lychgate.records import Codec
 from lychgate.stats import Stats
@@ -29,7 +30,7 @@ def count_tasks(fs: Fs, directory: str, prefix: str, codec: Codec, stats: Stats)
     The count is no snapshot, so it may miss tasks that move to another log meanwhile.
     """
     with Reporting("listing the logs", directory):
-        paths = Wal(fs, directory, prefix).paths()
+        paths = Wal(fs, directory, log_prefix(prefix)).paths()
 
     tasks: dict[str, _Times] = {}  # During an adoption, two logs may have the same id.
     for path in paths:

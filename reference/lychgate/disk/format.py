@@ -18,7 +18,7 @@ import re
 from base64 import b64decode, b64encode
 from typing import NamedTuple
 
-from lychgate.core.lines import HEADER_BYTES, LINE_BYTES_MAX, body_of, seal
+from lychgate.core.lines import HEADER_BYTES, body_of, seal
 from lychgate.errors import Refused
 from lychgate.records import (
     ERROR_TEXT_MAX,
@@ -51,10 +51,11 @@ def unquote_id(field: bytes) -> str:
     return field.decode("utf-8", "surrogatepass")
 
 
-def _fits(line: bytes) -> bytes:
-    if len(line) > LINE_BYTES_MAX:
-        raise Refused(f"the record has {len(line)} bytes, but the limit is {LINE_BYTES_MAX}")
-    return line
+def _sealed(body: bytes) -> bytes:
+    try:
+        return seal(body)
+    except ValueError as too_long:
+        raise Refused(str(too_long)) from None
 
 
 def _payload(codec: Codec, value: object) -> bytes:
@@ -99,12 +100,12 @@ def wal_add_line(codec: Codec, task_id: str, task: object, publish_at: float | N
     """Return the line that adds a task. Raises Refused."""
     due = 0 if publish_at is None else checked_time(publish_at)
     body = b"add:%b:%a:%b" % (quote_id(task_id), due, _payload(codec, task))
-    return _fits(seal(body))
+    return _sealed(body)
 
 
 def wal_remove_line(task_id: str) -> bytes:
     """Return the line that removes a task."""
-    return seal(b"rem:%b" % quote_id(task_id))
+    return _sealed(b"rem:%b" % quote_id(task_id))
 
 
 def parse_wal(body: bytes) -> WalAdd | WalRemove | None:
@@ -162,7 +163,7 @@ def dead_line(codec: Codec, dead: DeadTask) -> bytes:
 
     body = b"%b%b}" % (head.encode("ascii"), _context_fields(codec, dead.context))
     assert body.startswith(_ID_FIRST), "record_id reads the id from the front"
-    return _fits(seal(body))
+    return _sealed(body)
 
 
 def _context_fields(codec: Codec, context: object) -> bytes:

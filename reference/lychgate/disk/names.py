@@ -37,6 +37,11 @@ def check_prefix(prefix: str) -> str:
     return prefix
 
 
+def log_prefix(prefix: str) -> str:
+    """Return how the name of each log begins. `core.wal` adds the rest."""
+    return f"{prefix}{VERSION}"
+
+
 def dead_data_name(prefix: str) -> str:
     return f"{prefix}dead_tasks-{VERSION}"
 

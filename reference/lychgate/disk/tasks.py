@@ -17,6 +17,7 @@ from lychgate.core.wal import Replay, Wal, replay
 from lychgate.disk.failures import Reporting
 from lychgate.disk.foreign import is_foreign_log, not_understood
 from lychgate.disk.group_commit import GroupCommit
+from lychgate.disk.names import log_prefix
 from lychgate.errors import ClosedError, StorageError
 from lychgate.ids import TaskIds
 from lychgate.stats import Stats
@@ -73,7 +74,7 @@ class Tasks:
         self._stats = stats
 
         self.ids = TaskIds(fs)
-        self._wal = Wal(fs, directory, prefix)
+        self._wal = Wal(fs, directory, log_prefix(prefix))
         self.writers = GroupCommit[Change](threads, self._write)
         self._fsync_timer = Timer(fsync_frequency)
 
