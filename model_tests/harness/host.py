@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import errno
 import math
 from collections.abc import Callable, Mapping
+from random import Random
 from typing import Any, cast
 
 from lychgate.core.lock import FLAG_BYTES
@@ -18,6 +20,13 @@ STORE = "/store"
 
 CUTS_MAX = 24
 """A machine tries this many power cuts of a file after a step. The rest mostly tear other bytes."""
+
+
+def any_errno(random: Random) -> int:
+    """Draw the error of a call that fails. Code may have a branch of its own for each of them."""
+    usual = [errno.EIO, errno.ENOSPC]
+    rare = [errno.EDQUOT, errno.EROFS, errno.EACCES, errno.EMFILE]
+    return random.choice(2 * usual + rare)
 
 
 class HostFs(SimFs):

@@ -24,8 +24,12 @@ WithoutFsync     == Omit({"Fsync"})
 WithoutFsyncCopy == Omit({"FsyncCopy"})
 WithoutFsyncDir  == Omit({"FsyncDir"})
 WithoutUnlock    == AddIs(Except(Add, {"Unlock"}))
+WithoutFsyncOfName == [open |-> Except(Open, {"FsyncDir"}), add |-> Add, remove |-> Remove]
 NoFault == FALSE
 NoPowerCut == {live}
+\* The first worker creates the file properly, and from then on nobody heeds the flag.
+DirtyUntilOpened == dirty /\ up = {}
+AnyIsBusy(w)     == \E p \in Callers : todo[p] # << >>   \* Two workers never start at once.
 
 \* The flag is set in two places, and both are needed.
 WithoutFlagForFsync  == AddIs(<<"Lock", "ReadFlag">> \o Compact \o Except(AppendSteps, {"SetFlag"}))

@@ -9,7 +9,6 @@ by itself.
 
 from __future__ import annotations
 
-import errno
 from collections import defaultdict
 from collections.abc import Callable
 from typing import Any
@@ -25,7 +24,7 @@ from lychgate.delivery.recovery import Truncation
 from lychgate.delivery.results import Enqueued
 from lychgate.delivery.segments import LOCK
 from model_tests.derived.delivery.support.system import REASONS, System, file_name
-from model_tests.harness.host import STORE
+from model_tests.harness.host import STORE, any_errno
 from model_tests.harness.profiles import scaled
 from model_tests.harness.spec_machine import SpecMachine, State, action, load
 from model_tests.harness.walk import run_examples, walk_every_edge
@@ -327,7 +326,7 @@ class Delivery(SpecMachine):
         call = self.system.call
         pc = self.state["pc"]
         assert call is not None
-        call.step(None if out == "ok" else OSError(errno.EIO, "injected"))
+        call.step(None if out == "ok" else OSError(any_errno(self.random), "injected"))
         if call.next_call is not None:
             is_opening = file == LOCK and self.before["pc"] == "poisoned"
             assert pc not in BETWEEN_CALLS or is_opening, f"the call goes on where it is {pc}"

@@ -8,7 +8,6 @@ one. The log is small, so that compactions come between the calls.
 
 from __future__ import annotations
 
-import errno
 from collections import Counter
 from collections.abc import Callable
 from functools import partial
@@ -26,7 +25,7 @@ from lychgate_conformance.powercut.moment import Moment
 from lychgate_tools.simulator.faults import SimulatedFault
 from model_tests.derived.delivery.support.consumer import draw_buffer_sizes
 from model_tests.harness.disk_files import text
-from model_tests.harness.host import STORE, Host, HostFs, ShortFs
+from model_tests.harness.host import STORE, Host, HostFs, ShortFs, any_errno
 from model_tests.harness.profiles import scaled
 from model_tests.harness.spec_machine import SpecMachine, action
 from model_tests.harness.walk import run_examples, walk_every_edge
@@ -134,7 +133,8 @@ class DeliveryLeases(SpecMachine):
             self.host.machine.unlink(f"{STORE}/{LOCK}")
             self.has_lock_file = False
         else:
-            self.fs.inject(SimulatedFault(self.fs.calls + self.random.randint(1, 2), errno.EIO))
+            failing_call = self.fs.calls + self.random.randint(1, 2)
+            self.fs.inject(SimulatedFault(failing_call, any_errno(self.random)))
         with pytest.raises(StorageError) as raised:
             changes[self.random.randrange(len(changes))]()
         assert not raised.value.definite, "the error of a poisoned queue denies an effect"

@@ -14,6 +14,7 @@ from typing import Any
 from lychgate import DeadTasksLockTimeout, Disk
 from lychgate.core import handoff, lock
 from lychgate.disk.os_fs import OsFs
+from model_tests.derived.dead_letter.support.engines import DISK
 from model_tests.derived.dead_letter.support.steps import Program
 from model_tests.harness.disk_files import PREFIX
 from model_tests.harness.scheduler import Process, Scheduler
@@ -43,13 +44,15 @@ def main(directory: str) -> None:
         timed_out = False
         match line.split():
             case ["Start"]:
-                program = Program(process, start, "TakeOver")
+                program = Program(process, DISK.names, start, "TakeOver")
             case ["Enqueue", task]:
                 tasks.append(disk.add_task(None, None, task))
             case ["GiveUp", _]:
-                program = Program(process, give_up, "Release")
+                program = Program(process, DISK.names, give_up, "Release")
             case ["Delete", task]:
-                program = Program(process, lambda: disk.remove_dead_tasks([task]), "Release")
+                program = Program(
+                    process, DISK.names, lambda: disk.remove_dead_tasks([task]), "Release"
+                )
             case ["WriteHalf"]:
                 assert program.call.next_call is not None
                 fd, data = program.call.next_call.arguments

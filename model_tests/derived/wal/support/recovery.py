@@ -6,7 +6,6 @@ of them, and the new worker may already have some of the ids with other values.
 
 from __future__ import annotations
 
-import errno
 from collections.abc import Collection, Mapping
 from contextlib import closing, suppress
 from random import Random
@@ -16,7 +15,7 @@ from lychgate.backend import PendingTask
 from lychgate.records import Codec
 from lychgate_tools.simulator.faults import SimulatedFault
 from model_tests.harness.disk_files import PREFIX, log_entry, valid_bodies
-from model_tests.harness.host import STORE, Host, HostProcess
+from model_tests.harness.host import STORE, Host, HostProcess, any_errno
 
 
 def check_recovery(
@@ -39,7 +38,7 @@ def check_recovery(
 
         # A system call of the first poll may fail. The second poll must then make up for it.
         failing_call = process.fs.calls + random.randint(1, 80)
-        process.fs.inject(SimulatedFault(at=failing_call, code=errno.EIO))
+        process.fs.inject(SimulatedFault(at=failing_call, code=any_errno(random)))
         adopted: list[PendingTask] = []
         with suppress(StorageError):
             if random.randrange(2):

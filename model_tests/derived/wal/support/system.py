@@ -35,7 +35,7 @@ from model_tests.harness.disk_files import (
     text,
     waiting_tasks,
 )
-from model_tests.harness.host import CUTS_MAX, STORE, Host, ShortFs
+from model_tests.harness.host import CUTS_MAX, STORE, Host, ShortFs, any_errno
 from model_tests.harness.scheduler import SystemCall
 from model_tests.harness.spec_machine import SpecMachine
 from model_tests.harness.stepping import SteppedCall
@@ -189,15 +189,16 @@ class Worker:
         """Take a step that fails. A write leaves a part of a line, and an fsync drops its pages."""
         call = self.next_call
         assert call is not None
+        code = any_errno(self._machine.random)
         if call.name == "fsync":
             if is_injected:
-                self.fs.inject(SimulatedFault(at=self.fs.calls + 1, code=errno.EIO))
+                self.fs.inject(SimulatedFault(at=self.fs.calls + 1, code=code))
             self.step()
             return
         if call.name == "append":
             fd, data = call.arguments
             SimFs.append(self.fs, fd, data[: self._machine.random.randint(0, data.index(b"\n"))])
-        self.step(OSError(errno.ENOSPC, "injected error"))
+        self.step(OSError(code, "injected error"))
 
     def kill(self) -> None:
         self._process.kill()
