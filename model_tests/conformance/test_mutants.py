@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from dataclasses import replace
 
 import pytest
@@ -12,7 +13,9 @@ from lychgate_dev.chapters.chapter import switches
 from lychgate_dev.cli import main as dev
 from lychgate_selftest import trial
 from lychgate_tools.sql_server import missing_server, server_for
+from lychgate_tools.tlc.spec_dir import Spec
 from lychgate_tools.ui import ExitCode
+from model_tests.harness.paths import ROOT
 
 MUTANTS = trial.suite_mutants()
 FIRST_WINS = MUTANTS["first-wins"]
@@ -32,6 +35,21 @@ def test_every_mutant_names_a_check() -> None:
     """The chapters say why the suite cannot see some bugs of the core, and the machine does."""
     unchecked = [name for name, it in catalogue().items() if not it.notes]
     assert [name for name in unchecked if name not in switches()] == []
+
+
+def test_each_design_that_tlc_rejects_has_a_mutant_unless_no_backend_can_have_it() -> None:
+    folder = ROOT / "spec" / "dead-letters"
+    readme = (folder / "README.md").read_text("utf-8")
+    rows = re.findall(r"(?m)`(\w+)` \| `(\w+)` \| `?([\w-]+)`? \|$", readme)
+    models = [model for model in Spec(ROOT / "spec").models() if model.path.parent == folder]
+
+    rejected = {model.name: model.expect for model in models if not model.holds}
+    assert {name: f"violates {guarantee}" for name, guarantee, _ in rows} == rejected
+    assert {name for name, _, mutant in rows if mutant not in MUTANTS} == {
+        "DeadLetterBrokenReleaseFirst",
+        "DeadLetterOnDiskRenameNotAtomic",
+        "DeadLetterOnDiskFsyncLies",
+    }
 
 
 @pytest.mark.slow

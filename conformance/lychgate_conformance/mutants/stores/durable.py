@@ -5,7 +5,8 @@
 
 A new record is appended and fsynced. Any other change writes a temporary file and renames it. After
 a change has failed, the file is rewritten before the next change, because data that a failed fsync
-leaves in the cache may never reach the disk. `conformance/lychgate_selftest/durable.txt` has the
+leaves in the cache may never reach the disk. Other processes do not know of that failure, so each
+append also writes the newline before it again. `conformance/lychgate_selftest/durable.txt` has the
 mutants of this store.
 """
 
@@ -131,10 +132,13 @@ class Durable(DurableCalls):
         """Cut off a torn line, if there is one, and append a record durably."""
         with open(file, "rb") as found:
             content = found.read()
-        with opened(file, os.O_WRONLY | os.O_APPEND) as fd:
+        with opened(file, os.O_WRONLY) as fd:
             whole = content.rfind(b"\n") + 1
             if whole < len(content):
                 os.ftruncate(fd, whole)
+            if whole > 0:  # Without this newline on the disk, the line before would swallow ours.
+                os.pwrite(fd, b"\n", whole - 1)
+            os.lseek(fd, 0, os.SEEK_END)
             self.write(fd, self.line(row))
             self.sync_file(fd)
         self.sync_directory(self.directory)  # The file's creator may have died before this fsync.

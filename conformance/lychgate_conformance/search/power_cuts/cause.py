@@ -39,6 +39,12 @@ class BadState:
         assert violation is not None, "a state is made smaller only while it stays bad"
         return violation
 
+    @property
+    def needs_page_end(self) -> bool:
+        """Whether the recovery fails in this way only if a record ends with its page."""
+        recorded = self.crashes.replay.with_recorded_lengths(self.cut)
+        return _symptom(self.crashes, recorded) != _symptom(self.crashes, self.cut)
+
 
 def find_cause(
     crashes: Crashes, timeline: Timeline, cut: Cut
