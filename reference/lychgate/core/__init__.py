@@ -1,5 +1,6 @@
-"""The minimal engine: the five protocols as straight-line code, and a backend made of them.
+"""The minimal engine: five protocols as straight-line code, and a backend made of them.
 
+The protocols are the lock, tail repair, append, compaction by rename, and the handoff.
 The files have the sections and the names of spec/DeadLetter.tla. Read them in this order:
 
     minimal        the seven methods of a backend, with an example

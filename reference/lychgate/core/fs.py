@@ -1,7 +1,7 @@
 """The port through which the core makes every system call.
 
-Production passes in the real file system, `PosixFs`. Tests pass in a simulated one, which can stop
-the calling thread before any call, make the call fail, or cut the power.
+Production passes in the real file system. Tests pass in a simulated one, which can stop the calling
+thread before any call, make the call fail, or cut the power.
 """
 
 from __future__ import annotations

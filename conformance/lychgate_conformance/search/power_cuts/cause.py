@@ -41,7 +41,7 @@ class BadState:
 
     @property
     def needs_page_end(self) -> bool:
-        """Whether the recovery fails in this way only if a record ends with its page."""
+        """Whether the recovery fails in this way only if a record ends at a page boundary."""
         recorded = self.crashes.replay.with_recorded_lengths(self.cut)
         return _symptom(self.crashes, recorded) != _symptom(self.crashes, self.cut)
 
