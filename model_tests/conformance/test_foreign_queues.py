@@ -76,6 +76,9 @@ def without(store: Any, *names: str) -> type:
     return type(store.__name__, (store,), {"capabilities": declared})
 
 
+NeverFrees = without(job_table.AtMostOnce, "redelivers")
+
+
 class Limited(Folder):
     """A store that serves one process, has only floating-point numbers, and fails on NUL."""
 
@@ -101,6 +104,8 @@ class Limited(Folder):
         (job_table.JobTable, "task:a pending wait tick wait 2/pending", "heartbeats=no"),
         (job_table.JobTable, "task:a task:b pending dead:b dead:a", "list_order=any"),
         (job_table.AtMostOnce, "claim", "redelivers=no"),
+        # `redelivers=no` would also allow this, but gives up more.
+        (NeverFrees, "2/task:a 2/pending wait*2 tick wait tick pending", "session_claims=yes"),
         (Limited, "open 2/open", "multi_process=no"),
         (Limited, "task:nul", "any_text=no"),
         (Limited, f"task:a,task={2**80 + 1}", "exact_numbers=no"),
@@ -121,13 +126,27 @@ def test_a_finding_does_not_question_what_was_declared() -> None:
     assert finding.allowed_by == ()
 
 
-def test_the_verdict_on_a_queue_that_does_not_redeliver_says_what_that_costs() -> None:
-    verdict = as_text(report_on(job_table.AtMostOnce, "claim,sweep")).splitlines()[-1]
-    assert verdict.startswith("ok: ") and "a crash may lose a task" in verdict
+@pytest.mark.parametrize(
+    ("store", "declared", "risk"),
+    [
+        (job_table.AtMostOnce, {}, "a crash may lose a task"),
+        (job_table.JobTable, {"session_claims": True}, "a broken connection may repeat a task"),
+    ],
+)
+def test_the_verdict_says_what_a_capability_costs(store: Any, declared: Any, risk: str) -> None:
+    report = run(Target(store, declared), Options(["calls"], "claim,sweep"))
+    verdict = as_text(report).splitlines()[-1]
+    assert verdict.startswith("ok: ") and f", but {risk} (" in verdict
+
+
+def test_session_claims_do_not_excuse_the_loss_of_a_dead_workers_task() -> None:
+    target = Target(NeverFrees, {"session_claims": True})
+    [finding] = run(target, Options(["calls"], "task:a pending exit", shrinks=False)).findings
+    assert (finding.effect, finding.allowed_by) == (Effect.LOST, ())
 
 
 @needs_strace
-def test_such_a_queue_must_still_keep_the_tasks_that_nobody_has_claimed() -> None:
+def test_a_queue_that_does_not_redeliver_must_keep_the_tasks_that_nobody_has_claimed() -> None:
     report = report_on(job_table.AtMostOnceWithoutFsync, "open | task:a |", "power-cut")
     assert ("add_task", Effect.LOST) in [(each.operation, each.effect) for each in report.findings]
 

@@ -198,3 +198,21 @@ def test_other_calls_may_come_between_the_claims_of_a_batch(
     claim.overlaps, claim.ended = True, history.calls[-1].ended + 1
 
     assert history.effect() is effect
+
+
+@pytest.mark.parametrize("definite", [False, True])
+@pytest.mark.parametrize(
+    ("failing", "session_claims", "effect"),
+    [("done:a", False, None), ("done:b", False, Effect.DUPLICATED), ("tick", True, None)],
+)
+def test_an_error_ends_only_the_claim_that_it_names_unless_claims_end_with_the_connection(
+    failing: str, session_claims: bool, effect: Effect | None, definite: bool
+) -> None:
+    history = History(pending_scope="claimed", session_claims=session_claims)
+    history.add("open")
+    history.add("2/open")
+    tasks = [history.add(f"task:{key}", key) for key in "ab"]
+    history.add("pending", tasks)
+    history.add(failing, reply={"error": FAILED["error"] | {"definite": definite}}, is_faulted=True)
+    history.add("2/pending", tasks[:1])
+    assert history.effect() is effect
