@@ -7,6 +7,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from lychgate_conformance.contract.records import printable
+
 
 class Field(NamedTuple):
     """A label and its value. Consecutive fields with one label show it only once."""
@@ -76,8 +78,3 @@ def paragraphs(*blocks: Sequence[str]) -> str:
 def counted(number: int, noun: str) -> str:
     """Return a number with its noun, such as `1 run` or `1,200 runs`."""
     return f"1 {noun}" if number == 1 else f"{number:,} {noun}s"
-
-
-def printable(text: str) -> str:
-    """Escape control characters, because a backend's messages and file names may contain any."""
-    return "".join(char if char.isprintable() else ascii(char)[1:-1] for char in text)
