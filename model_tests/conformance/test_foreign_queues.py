@@ -8,6 +8,7 @@ import pytest
 
 from lychgate_conformance import Options, Report, Target, run
 from lychgate_conformance.contract.linearizability import Effect
+from lychgate_conformance.mutants import catalogue
 from lychgate_conformance.report.finding_text import finding_text
 from lychgate_conformance.report.text import as_text
 from lychgate_conformance.search.plan import sweeps
@@ -118,6 +119,13 @@ def test_a_finding_names_the_default_that_causes_it(
     [finding] = report_on(without(store, name), scenario).findings
     assert finding.allowed_by == (declaration,)
     assert declaration in finding_text(finding)
+
+
+@needs_injector
+def test_a_client_of_a_server_is_not_advised_to_declare_uses_path() -> None:
+    with catalogue()["keeps-a-lost-connection"].running() as client:
+        [finding] = report_on(client, "open | task:a @1:fail | list list", "error").findings
+    assert (finding.effect, finding.allowed_by) == (Effect.RAISES, ())
 
 
 def test_a_finding_does_not_question_what_was_declared() -> None:

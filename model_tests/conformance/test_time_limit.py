@@ -35,6 +35,8 @@ def test_a_kind_passes_as_partial_and_one_without_a_run_is_inconclusive() -> Non
 
     assert report.exit_code == 2 and not report.not_seen
     assert as_text(report).startswith("calls  ok  1 run  (partial")
+    assert "; no run of claim-batch, claim-when-swept, retry, and " in as_text(report)
+    assert "some scenarios not reached" in as_text(report).splitlines()[-1]
     assert "kill: no scenario was tested" in as_text(report)
     assert as_junit(report).count("<failure") == 1 and "1 run  (partial" in as_junit(report)
 

@@ -78,3 +78,10 @@ def paragraphs(*blocks: Sequence[str]) -> str:
 def counted(number: int, noun: str) -> str:
     """Return a number with its noun, such as `1 run` or `1,200 runs`."""
     return f"1 {noun}" if number == 1 else f"{number:,} {noun}s"
+
+
+def first_few(names: Sequence[str]) -> str:
+    """Return a short list in full, and a longer one like `a, b, c, and 20 more`."""
+    if len(names) > 4:
+        names = [*names[:3], f"and {len(names) - 3} more"]
+    return ", ".join(names)
