@@ -216,3 +216,17 @@ def test_an_error_ends_only_the_claim_that_it_names_unless_claims_end_with_the_c
     history.add(failing, reply={"error": FAILED["error"] | {"definite": definite}}, is_faulted=True)
     history.add("2/pending", tasks[:1])
     assert history.effect() is effect
+
+
+def test_a_worker_may_go_on_renewing_a_task_whose_retry_seemed_to_fail() -> None:
+    history = History(pending_scope="claimed")
+    history.add("open")
+    history.add("2/open")
+    task = history.add("task:a", "a")
+    history.add("pending", [task])
+    retried = history.add("task:a", reply=FAILED, is_faulted=True)
+    history.add("2/pending", [retried])
+    for text in ("wait*2", "tick", "wait", "tick", "wait", "tick"):
+        history.add(text)
+    history.add("pending", [])
+    assert history.effect() is None
