@@ -7,6 +7,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from lychgate_conformance.contract.records import printable
+
 
 class Field(NamedTuple):
     """A label and its value. Consecutive fields with one label show it only once."""
@@ -78,6 +80,8 @@ def counted(number: int, noun: str) -> str:
     return f"1 {noun}" if number == 1 else f"{number:,} {noun}s"
 
 
-def printable(text: str) -> str:
-    """Escape control characters, because a backend's messages and file names may contain any."""
-    return "".join(char if char.isprintable() else ascii(char)[1:-1] for char in text)
+def first_few(names: Sequence[str]) -> str:
+    """Return a short list in full, and a longer one like `a, b, c, and 20 more`."""
+    if len(names) > 4:
+        names = [*names[:3], f"and {len(names) - 3} more"]
+    return ", ".join(names)
