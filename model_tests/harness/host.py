@@ -25,8 +25,8 @@ CUTS_MAX = 24
 def any_errno(random: Random) -> int:
     """Draw the error of a call that fails. Code may have a branch of its own for each of them."""
     usual = [errno.EIO, errno.ENOSPC]
-    rare = [errno.EDQUOT, errno.EROFS, errno.EACCES, errno.EMFILE]
-    return random.choice(2 * usual + rare)
+    rare = [errno.EDQUOT, errno.EROFS, errno.EACCES, errno.EMFILE, errno.ENOLCK, errno.EINVAL]
+    return random.choice(3 * usual + rare)
 
 
 class HostFs(SimFs):
