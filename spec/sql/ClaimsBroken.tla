@@ -21,5 +21,5 @@ TableNext == \E w \in Workers : \/ FallSilent(w) \/ SendHeartbeat(w) \/ SweepRow
 FairTableSpec == /\ Init /\ registered = Workers /\ [][TableNext]_allVars
                  /\ \A w \in Workers : WF_allVars(SweepRow(w))
 
-THEOREM Redelivers /\ ~SessionClaims /\ ClaimRegisters => (FairTableSpec => StaleTasksComeBack)
+THEOREM Redelivers /\ ClaimRegisters => (FairTableSpec => StaleTasksComeBack)
 ==============================================================================================
