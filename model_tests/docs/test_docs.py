@@ -27,7 +27,6 @@ import pytest
 
 from lychgate import Disk, Queue, Registry
 from lychgate.backend import Backend
-from lychgate_dev.site import save_file
 from lychgate_tools.sql_server import PostgresServer
 from model_tests.harness.needs import needs_injector, needs_strace
 from model_tests.harness.paths import ROOT
@@ -279,8 +278,6 @@ def test_links_lead_somewhere(page: Path) -> None:
             continue
         path, _, anchor = target.partition("#")
         linked = (page.parent / path).resolve() if path else page
-        if linked == ROOT / "reports" / save_file.FILE:
-            continue  # `./run` writes the puzzle.
         assert linked.exists(), f"{page.name}: {target}"
         if linked.suffix != ".md" and re.fullmatch(r"L\d+", anchor):
             continue  # The anchor is a line of a source file.

@@ -34,7 +34,7 @@ _PAGES = (
 )
 _LINK = re.compile(r"\]\(([\w./-]+)(#[\w-]+)?\)")
 # GitHub cannot run the puzzle, so the checkout links to its description, or to the copy of `./run`.
-_LINK_TO_PUZZLE = re.compile(r"\]\([\w./-]*(#can-you-save-a-file|/save-a-file\.html)\)")
+_LINK_TO_PUZZLE = re.compile(r"\]\([\w./-]*#can-you-save-a-file\)")
 _LEXERS = {".py": "python", ".tla": "tla", ".cfg": "tla", ".rb": "ruby", ".mjs": "js", ".c": "c"}
 _ABOUT_LESSONS = (
     "Each lesson is a program of a few calls. Guess how it can end, and then step through it to "
