@@ -29,6 +29,7 @@ from contextlib import contextmanager, suppress
 from typing import Any, ClassVar, TypeVar
 
 from lychgate_conformance.backends.sqlite_store import dead_record
+from lychgate_conformance.linux.scratch import server_tempdir
 
 _PLACE = "LYCHGATE_REMOTE"
 State = dict[str, Any]
@@ -92,7 +93,7 @@ class RemoteStore:
     @contextmanager
     def serving() -> Iterator[None]:
         """Run a server during the block. Processes that start in the block can find it."""
-        with tempfile.TemporaryDirectory(prefix="lychgate-remote-") as place:
+        with tempfile.TemporaryDirectory(prefix="lychgate-remote-", dir=server_tempdir()) as place:
             with _Server(f"{place}/socket") as server:
                 thread = threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True)
                 thread.start()
