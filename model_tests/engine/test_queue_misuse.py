@@ -40,18 +40,64 @@ queue.run(until_idle=True)
 print(queue.depth().waiting, len(queue.retry_all_dead()))
 """
 
+# Python runs a signal handler when a function is called or returns, and a profiler sees both.
 _CLOSES_IN_A_HANDLER = """
+import contextlib, itertools, logging
+from lychgate import Limits
+from lychgate.testing import Memory
+
+def count_down(*_):
+    global events_left
+    events_left -= 1
+    if events_left == 0:
+        signal.raise_signal(signal.SIGTERM)
+
+nothing = task(name="nothing")(lambda: None)
+logging.basicConfig(stream=sys.stdout)
+signal.signal(signal.SIGTERM, lambda *_: queue.close())
+
+for events_left in itertools.count(1):
+    queue = Queue(Memory(), Limits(concurrency=1))
+    queue.enqueue(nothing)
+    sys.setprofile(count_down)
+    with contextlib.suppress(QueueClosed):
+        queue.run(until_idle=True)
+    sys.setprofile(None)
+    if events_left > 0:  # `run` has ended before the signal.
+        break
+
+    try:
+        queue.enqueue(nothing)
+        print("open")
+    except QueueClosed:
+        print("closed")
+"""
+
+_TERMINATED_AT_THE_START = """
+import asyncio, threading
+from lychgate import aio
+from lychgate.aio.threads import OsLoopThreads
+
+was_sent = threading.Event()
+
+class SlowToReturn(OsLoopThreads):
+    def start(self, function, name):
+        super().start(function, name)
+        if name == "run":
+            was_sent.wait()
+
 @task(name="terminate")
 def terminate():
     os.kill(os.getpid(), signal.SIGTERM)
+    was_sent.set()
 
-signal.signal(signal.SIGTERM, lambda *_: queue.close())
-queue.enqueue(terminate)
-queue.run()
-try:
-    queue.enqueue(terminate)
-except QueueClosed:
-    print("closed")
+async def main():
+    async with aio.Queue(Disk(sys.argv[1], prefix="aio-"), threads=SlowToReturn()) as queue:
+        await queue.enqueue(terminate)
+        await queue.run(signals=True)
+        print((await queue.depth()).waiting)
+
+asyncio.run(main())
 """
 
 _TERMINATED_TWICE = """
@@ -87,8 +133,13 @@ def test_a_child_that_leaves_its_task_ends(tmp_path: Path, leave: str, status: s
     assert _output(_FORKS.format(leave=leave), tmp_path) == [status, "0", "0"]
 
 
-def test_a_signal_handler_may_close_the_queue(tmp_path: Path) -> None:
-    assert _output(_CLOSES_IN_A_HANDLER, tmp_path) == ["closed"]
+def test_a_signal_handler_may_close_the_queue_at_any_point_of_run(tmp_path: Path) -> None:
+    assert set(_output(_CLOSES_IN_A_HANDLER, tmp_path)) == {"closed"}
+
+
+def test_sigterm_is_handled_before_the_first_task_begins(tmp_path: Path) -> None:
+    """On a busy machine, a task may begin before the start of the worker's thread has returned."""
+    assert _output(_TERMINATED_AT_THE_START, tmp_path) == ["0"]
 
 
 def test_a_second_sigterm_leaves_the_grace_alone(tmp_path: Path) -> None:
