@@ -88,6 +88,7 @@ case "$*" in
   "-m venv "*) [ {broken} = 0 ] || {{ echo disk full >&2; exit 1; }}
                mkdir -p "$3/bin"; cat "$0" > "$3/bin/python"; chmod +x "$3/bin/python" ;;
   *"pip install"*) [ {offline} = 0 ] || {{ echo "ERROR: no such host" >&2; exit 1; }} ;;
+  *"import lychgate_dev"*) exit "${{COPY_INSTALLED:-0}}" ;;
   *"not timed"*) exit "${{PARALLEL:-0}}" ;;
   *"and timed"*) exit "${{TIMED:-0}}" ;;
   --work) echo working ;;
@@ -116,6 +117,12 @@ def test_each_group_is_installed_once_and_again_after_a_change(place: Path) -> N
     (place / "pyproject.toml").write_text("[project]\nname = 'x'\n")
     assert _installs(place) == ["lychgate", "machines"]
     assert (place / ".venv" / "lib").exists()
+
+
+def test_the_checkout_is_linked_again_after_pip_has_installed_a_copy(place: Path) -> None:
+    _python(place, "python3", _fake())
+    _installs(place)
+    assert _installs(place, COPY_INSTALLED="1") == ["lychgate"]
 
 
 @pytest.mark.skipif(shutil.which("flock") is None, reason="flock is not installed")
