@@ -33,7 +33,7 @@ _PAGES = (
     "conformance/examples/README.md",
 )
 _LINK = re.compile(r"\]\(([\w./-]+)(#[\w-]+)?\)")
-# GitHub cannot run the puzzle, so the checkout links to its description, or to the copy of `./run`.
+# GitHub cannot run the puzzle, so the checkout links to its description.
 _LINK_TO_PUZZLE = re.compile(r"\]\([\w./-]*#can-you-save-a-file\)")
 _LEXERS = {".py": "python", ".tla": "tla", ".cfg": "tla", ".rb": "ruby", ".mjs": "js", ".c": "c"}
 _ABOUT_LESSONS = (
