@@ -61,20 +61,22 @@ def _started(part: Part, reports: Path) -> Iterator[subprocess.Popen[bytes]]:
     # Descendants may have sessions of their own, so we find them by an id that they inherit.
     run_id = f"{os.getpid()}-{time.monotonic_ns()}"
     with open(reports / part.report, "wb") as report, open(reports / part.log, "wb") as log:
-        process = subprocess.Popen(
-            [*_PROGRAMS[program], *arguments],
-            stdin=subprocess.DEVNULL,
-            stdout=report,
-            stderr=log,
-            env={**os.environ, _RUN_ID: run_id},
-            start_new_session=True,  # Only we get Ctrl-C, and we send SIGTERM to the child.
-        )
-
-    try:
-        yield process
-    finally:
-        if process.poll() is None:
-            _end(process, run_id)
+        process = None
+        try:
+            process = subprocess.Popen(
+                [*_PROGRAMS[program], *arguments],
+                stdin=subprocess.DEVNULL,
+                stdout=report,
+                stderr=log,
+                env={**os.environ, _RUN_ID: run_id},
+                start_new_session=True,  # Only we get Ctrl-C, and we send SIGTERM to the child.
+            )
+            yield process
+        finally:
+            if process is None:  # Ctrl-C may come when the child runs, and Popen has not returned.
+                _kill_descendants(run_id)
+            elif process.poll() is None:
+                _end(process, run_id)
 
 
 def _end(process: subprocess.Popen[bytes], run_id: str) -> None:
