@@ -129,7 +129,13 @@ def database(example: list[Block], monkeypatch: pytest.MonkeyPatch) -> Iterator[
         yield
 
 
-@pytest.mark.usefixtures("database")
+@pytest.fixture
+def own_tmpdir(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Give the commands a TMPDIR of this test, since `lychgate crash` leaves its evidence there."""
+    monkeypatch.setenv("TMPDIR", str(tmp_path_factory.mktemp("tmp")))
+
+
+@pytest.mark.usefixtures("database", "own_tmpdir")
 @pytest.mark.parametrize("example", list(_examples()))
 def test_every_block_runs(example: list[Block], tmp_path: Path) -> None:
     """The examples in the pages work as shown (D2, D5, U1)."""
