@@ -16,7 +16,7 @@ from lychgate_conformance.suite import opened
 from lychgate_selftest.stores.unusual import OwnIds
 from model_tests.conformance import job_table
 from model_tests.conformance.small_stores import Folder
-from model_tests.harness.needs import needs_injector, needs_strace
+from model_tests.harness.needs import needs_connection_faults, needs_injector, needs_strace
 
 
 def report_on(store: Any, scenario: str, kind: str = "calls") -> Report:
@@ -121,7 +121,7 @@ def test_a_finding_names_the_default_that_causes_it(
     assert declaration in finding_text(finding)
 
 
-@needs_injector
+@needs_connection_faults
 def test_a_client_of_a_server_is_not_advised_to_declare_uses_path() -> None:
     with catalogue()["keeps-a-lost-connection"].running() as client:
         [finding] = report_on(client, "open | task:a @1:fail | list list", "error").findings
