@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import pkgutil
 import re
-from collections.abc import Iterator
 from importlib import import_module
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import pytest
 
@@ -20,8 +20,11 @@ from lychgate_dev.site.links import broken
 from lychgate_dev.site.sources import API_ENTRY
 from lychgate_tools.traces.figure import describe
 from lychgate_tools.ui import ExitCode
-from model_tests.harness.browser import Browser
+from model_tests.harness.browser import resize, tab, visit  # noqa: F401
 from model_tests.harness.paths import ROOT
+
+if TYPE_CHECKING:
+    from playwright.sync_api import Page
 
 
 def test_the_pages_say_nothing_that_html_takes_for_a_tag() -> None:
@@ -73,73 +76,61 @@ def test_broken_links_are_found(tmp_path: Path) -> None:
     ]
 
 
-@pytest.fixture
-def browser(tmp_path: Path) -> Iterator[Browser]:
-    browser = Browser(tmp_path / "browser")
-    yield browser
-    browser.end()
-
-
 @pytest.mark.slow
-def test_the_site_builds_without_a_warning_and_works(tmp_path: Path, browser: Browser) -> None:
+def test_the_site_builds_without_a_warning_and_works(tmp_path: Path, tab: Page) -> None:
     """Sphinx also warns of a page that the navigation lacks."""
     site = tmp_path / "site"
     assert dev(["site", str(site)]) == ExitCode.OK
-    browser.open(site / "source/spec/DeadLetter.tla.html")
-    assert "MODULE DeadLetter" in browser.js("document.querySelector('pre').innerText")
-    check_the_search(site, browser)
-    check_the_links_to_the_puzzle(site, browser)
-    check_the_table_of_guarantees(site, browser)
+    visit(tab, site / "source/spec/DeadLetter.tla.html")
+    assert "MODULE DeadLetter" in tab.evaluate("document.querySelector('pre').innerText")
+    # Without a server, the search logs that it cannot load its excerpts, so it gets another tab.
+    with tab.context.new_page() as unwatched:
+        check_the_search(site, unwatched)
+    check_the_links_to_the_puzzle(site, tab)
+    check_the_table_of_guarantees(site, tab)
     for chapter in chapters():
-        check_that_no_line_of_code_wraps(chapter, site, browser)
-        check_that_each_step_fits_a_projector(chapter, site, browser)
-        check_each_switch(chapter, site, browser)
+        check_that_no_line_of_code_wraps(chapter, site, tab)
+        check_that_each_step_fits_a_projector(chapter, site, tab)
+        check_each_switch(chapter, site, tab)
     for width, scheme in (320, "light"), (390, "dark"), (800, "light"), (1280, "dark"):
-        check_that_pages_fit_the_screen(width, scheme, site, browser)
+        check_that_pages_fit_the_screen(width, scheme, site, tab)
 
 
-def check_the_search(site: Path, browser: Browser) -> None:
+def check_the_search(site: Path, tab: Page) -> None:
     """The search finds the words of docstrings, of steppers and of lessons."""
     pages = {"enqueue_many": "api.html", "FsyncDir": "3-compaction", "flock": "lesson-shared"}
     for word, page in pages.items():
-        browser.open(site / "search.html", f"?q={word}")
-        browser.wait_for(f"""document.querySelector('#search-results a[href*="{page}"]')""")
-    browser.open(site / "index.html")
-    browser.errors.clear()  # Without a server, the search cannot load the excerpts of its results.
+        visit(tab, site / "search.html", f"?q={word}")
+        tab.wait_for_selector(f'#search-results a[href*="{page}"]')
 
 
-def check_the_links_to_the_puzzle(site: Path, browser: Browser) -> None:
+def check_the_links_to_the_puzzle(site: Path, tab: Page) -> None:
     """The sidebar, the front page and the lecture lead to "Can you save a file?"."""
     places = ("index", ".sidebar-tree"), ("index", "article"), ("docs/how-to/lecture", "article")
     for page, part in places:
-        browser.open(site / f"{page}.html")
-        browser.js(f"""document.querySelector('{part} a[href$="save-a-file.html"]').click()""")
-        browser.wait_for(
-            "document.querySelector('#calls button') && document.readyState == 'complete'"
-        )
+        visit(tab, site / f"{page}.html")
+        tab.click(f'{part} a[href$="save-a-file.html"]')
+        tab.wait_for_selector("#calls button")
 
 
-def check_the_table_of_guarantees(site: Path, browser: Browser) -> None:
+def check_the_table_of_guarantees(site: Path, tab: Page) -> None:
     """A cell shows the measured crash states, and the reader can filter the rows."""
-    browser.resize(1200, 900)
-    browser.open(site / "guarantees.html")
-    browser.js("document.querySelector('[popovertarget=replace-no-fsync-xfs]').click()")
+    resize(tab, 1200, 900)
+    visit(tab, site / "guarantees.html")
+    tab.click("[popovertarget=replace-no-fsync-xfs]")
     shown = "document.querySelector(':popover-open')?.innerText || ''"
-    browser.wait_for(f"({shown}).includes('f: empty')")
-    assert "rename t → f" in str(browser.js(shown))
+    tab.wait_for_function(f"({shown}).includes('f: empty')")
+    assert "rename t → f" in str(tab.evaluate(shown))
     rows = "[...document.querySelectorAll('.guarantees .row')].filter((it) => !it.hidden).length"
-    before = browser.js(rows)
-    browser.js("document.getElementById('narrow').value = 'rename fsync'")
-    browser.js("document.getElementById('narrow').dispatchEvent(new Event('input'))")
-    assert 0 < browser.js(rows) < before
-    assert browser.errors == []
+    before = tab.evaluate(rows)
+    tab.fill("#narrow", "rename fsync")
+    assert 0 < tab.evaluate(rows) < before
 
 
-def check_that_pages_fit_the_screen(width: int, scheme: str, site: Path, browser: Browser) -> None:
+def check_that_pages_fit_the_screen(width: int, scheme: str, site: Path, tab: Page) -> None:
     """No page is wider than the screen, and the dark colour scheme has a dark background."""
-    browser.resize(width, 800)
-    features = [{"name": "prefers-color-scheme", "value": scheme}]
-    browser.call("Emulation.setEmulatedMedia", features=features)
+    resize(tab, width, 800)
+    tab.emulate_media(color_scheme=scheme)
     for page in (
         "index",
         "docs/how-to/task-queue",
@@ -147,58 +138,56 @@ def check_that_pages_fit_the_screen(width: int, scheme: str, site: Path, browser
         "guarantees",
         "lesson-in-place-rewrite",
     ):
-        browser.open(site / f"{page}.html", f"?{width}{scheme}")
+        visit(tab, site / f"{page}.html", f"?{width}{scheme}")
         html = "document.documentElement"
-        assert browser.js(f"{html}.scrollWidth - {html}.clientWidth") <= 0, page
-    paper = browser.js("getComputedStyle(document.body).backgroundColor")
+        assert tab.evaluate(f"{html}.scrollWidth - {html}.clientWidth") <= 0, page
+    paper = tab.evaluate("getComputedStyle(document.body).backgroundColor")
     assert (sum(map(int, re.findall(r"\d+", paper))) < 200) == (scheme == "dark")
-    assert browser.errors == []
 
 
-def check_that_no_line_of_code_wraps(chapter: Chapter, site: Path, browser: Browser) -> None:
+def check_that_no_line_of_code_wraps(chapter: Chapter, site: Path, tab: Page) -> None:
     """On a laptop, each line of each step's excerpts is one line high."""
-    browser.resize(1280, 800)
-    browser.open(site / f"docs/explanation/how-it-works/{chapter.name}.html", "?laptop")
-    browser.js("document.querySelectorAll('.panel').forEach((it) => it.classList.add('current'))")
+    resize(tab, 1280, 800)
+    visit(tab, site / f"docs/explanation/how-it-works/{chapter.name}.html", "?laptop")
+    tab.evaluate("document.querySelectorAll('.panel').forEach((it) => it.classList.add('current'))")
     lines = "[...document.querySelectorAll('.excerpt > .lines > *')]"
-    assert len(set(browser.js(f"{lines}.map((line) => line.offsetHeight)")) - {0}) == 1
+    assert len(set(tab.evaluate(f"{lines}.map((line) => line.offsetHeight)")) - {0}) == 1
 
 
-def check_that_each_step_fits_a_projector(chapter: Chapter, site: Path, browser: Browser) -> None:
+def check_that_each_step_fits_a_projector(chapter: Chapter, site: Path, tab: Page) -> None:
     """Each step and the buttons above it are visible at once, with the switch off or on."""
-    browser.resize(1280, 720)
-    browser.open(site / f"docs/explanation/how-it-works/{chapter.name}.html", "?projector")
+    resize(tab, 1280, 720)
+    visit(tab, site / f"docs/explanation/how-it-works/{chapter.name}.html", "?projector")
     stepper = f"""document.querySelector('.stepper[aria-label="{chapter.title}"]')"""
     for step in chapter.steps:
-        assert browser.js(f"{stepper}.offsetHeight") <= 720, step.name
+        assert tab.evaluate(f"{stepper}.offsetHeight") <= 720, step.name
         if step.switch:
-            browser.js(f"{stepper}.querySelector('.current > .switch > label').click()")
-            assert browser.js(f"{stepper}.offsetHeight") <= 720, step.switch
-        browser.js(f"""{stepper}.querySelector(':scope > .controls > [data-move="1"]').click()""")
+            tab.evaluate(f"{stepper}.querySelector('.current > .switch > label').click()")
+            assert tab.evaluate(f"{stepper}.offsetHeight") <= 720, step.switch
+        tab.evaluate(f"""{stepper}.querySelector(':scope > .controls > [data-move="1"]').click()""")
 
 
-def check_each_switch(chapter: Chapter, site: Path, browser: Browser) -> None:
+def check_each_switch(chapter: Chapter, site: Path, tab: Page) -> None:
     """A reader on a phone goes from step to step, and flips each switch on and off again."""
-    browser.resize(390, 800)
-    browser.open(site / f"docs/explanation/how-it-works/{chapter.name}.html")
+    resize(tab, 390, 800)
+    visit(tab, site / f"docs/explanation/how-it-works/{chapter.name}.html")
     stepper = f"""document.querySelector('.stepper[aria-label="{chapter.title}"]')"""
     panel = f"{stepper}.querySelector(':scope > .panels > .current')"
     shown = f"[...{panel}.querySelectorAll('svg.files')].filter((it) => it.checkVisibility())"
     picture = f"{shown}.map((it) => it.ariaLabel).join()"
     for step in chapter.steps:
-        correct = browser.js(f"{panel}.innerText")
+        correct = tab.evaluate(f"{panel}.innerText")
         assert step.sentence.replace("`", "") in correct and f"{step.name}(" in correct
-        assert "breaks a guarantee" not in browser.js(picture)
+        assert "breaks a guarantee" not in tab.evaluate(picture)
         if step.switch:
             found = traces.consequences(switches()[step.switch]).counterexample
             flip = f"{panel}.querySelector('.switch > label')"
-            browser.js(f"{flip}.click()")
-            broken = browser.js(f"{panel}.innerText")
+            tab.evaluate(f"{flip}.click()")
+            broken = tab.evaluate(f"{panel}.innerText")
             assert found.verdict in broken and step.sentence.replace("`", "") not in broken
-            assert browser.js(picture) == describe(found.steps[-1].files)
-            assert browser.js(f"{panel}.querySelector('.consequences del').checkVisibility()")
-            assert browser.js("document.documentElement.scrollWidth <= innerWidth")
-            browser.js(f"{flip}.click()")
-            assert browser.js(f"{panel}.innerText") == correct
-        browser.js(f"""{stepper}.querySelector(':scope > .controls > [data-move="1"]').click()""")
-    assert browser.errors == []
+            assert tab.evaluate(picture) == describe(found.steps[-1].files)
+            assert tab.evaluate(f"{panel}.querySelector('.consequences del').checkVisibility()")
+            assert tab.evaluate("document.documentElement.scrollWidth <= innerWidth")
+            tab.evaluate(f"{flip}.click()")
+            assert tab.evaluate(f"{panel}.innerText") == correct
+        tab.evaluate(f"""{stepper}.querySelector(':scope > .controls > [data-move="1"]').click()""")

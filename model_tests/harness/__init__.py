@@ -9,7 +9,7 @@ Any test may use these helpers:
     processes      finds the processes that a command has left behind.
     languages      builds the command lines of the example adapters.
     database       reads and changes the tables of `Sql` behind its back.
-    browser        drives a headless Chromium.
+    browser        gives a tab of a headless Chromium.
 
 The machines in `derived/` are built on the harness for model-based testing:
 

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import pytest
 
 from lychgate_dev.site.save_file import DAMAGED_BIT, EMPTY_BIT, NEW_BIT, OLD_BIT, outcomes, page
-from model_tests.harness.browser import Browser
+from model_tests.harness.browser import resize, tab, visit  # noqa: F401
+
+if TYPE_CHECKING:
+    from playwright.sync_api import Page
 
 pytestmark = pytest.mark.slow
 
@@ -33,41 +36,32 @@ def test_what_is_left(calls: str, system: int, bits: int) -> None:
     assert int(outcomes()[calls][system], 16) == bits
 
 
-@pytest.fixture
-def browser(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
-    # A longer path would be too long for the browser's socket.
-    found = Browser(tmp_path_factory.mktemp("browser"))
-    yield found
-    found.end()
-
-
-def test_by_keyboard_and_by_address(browser: Browser, tmp_path: Path) -> None:
+def test_by_keyboard_and_by_address(tab: Page, tmp_path: Path) -> None:
     """A key press does not move the focus, and the URL contains the whole state."""
     tile = "document.querySelectorAll('#tiles .good, #tiles .bad').length"
     (tmp_path / "page.html").write_text(page(), encoding="utf-8")
-    browser.open(tmp_path / "page.html")
-    assert browser.js(tile) == 0, "the page must open with the question"
-    browser.js("document.querySelector('[data-call=s] .call').click()")
-    assert browser.js(tile) == 4
+    visit(tab, tmp_path / "page.html")
+    assert tab.evaluate(tile) == 0, "the page must open with the question"
+    tab.click("[data-call=s] .call")
+    assert tab.evaluate(tile) == 4
 
     # Fsyncs that come too late are not a solution, even if this one power cut is harmless.
-    browser.js("document.querySelector('[data-call=f] .call').click()")
-    browser.js("document.querySelector('[data-call=d] .call').click()")
-    assert "Can you find it?" in browser.js("document.getElementById('say').textContent")
+    tab.click("[data-call=f] .call")
+    tab.click("[data-call=d] .call")
+    assert "Can you find it?" in tab.text_content("#say")
 
     # Without the directory fsync, the file may be new or old.
-    browser.open(tmp_path / "page.html", "?again#owfrds.d.s.0")
-    assert browser.js(tile) == 2
-    browser.js("document.querySelector('[data-call=d] .small').click()")
-    assert browser.js("document.activeElement.textContent") == "✓"
-    assert browser.js(tile) == 1
-    assert "Saved means saved" in str(browser.js("document.getElementById('say').textContent"))
-    browser.js("[...document.querySelectorAll('[data-call=r] .small')][0].click()")
-    assert str(browser.js("location.hash")).startswith("#owrfds")
-    browser.open(tmp_path / "page.html", "?embed#owfrds.f.r.2")
-    assert browser.js("document.body.className") == "embedded"
-    assert "both versions are gone" in str(browser.js("document.getElementById('say').textContent"))
+    visit(tab, tmp_path / "page.html", "?again#owfrds.d.s.0")
+    assert tab.evaluate(tile) == 2
+    tab.click("[data-call=d] .small")
+    assert tab.evaluate("document.activeElement.textContent") == "✓"
+    assert tab.evaluate(tile) == 1
+    assert "Saved means saved" in tab.text_content("#say")
+    tab.click("[data-call=r] .small")
+    assert str(tab.evaluate("location.hash")).startswith("#owrfds")
+    visit(tab, tmp_path / "page.html", "?embed#owfrds.f.r.2")
+    assert tab.evaluate("document.body.className") == "embedded"
+    assert "both versions are gone" in tab.text_content("#say")
     width = "document.documentElement.scrollWidth - document.documentElement.clientWidth"
-    browser.resize(390, 800)
-    assert browser.js(width) <= 0
-    assert browser.errors == []
+    resize(tab, 390, 800)
+    assert tab.evaluate(width) <= 0

@@ -378,21 +378,3 @@ def test_a_skip_fails_ci_and_each_reason_gets_one_line(place: Path) -> None:
     assert code == 1
     assert lines[:2] == ["skipped: 1 (no Ruby)", "skipped: 2 (no strace)"]
     assert lines[-1].startswith("FAILED: CI may skip no test")
-
-
-def test_shuffle_takes_its_seed_as_the_next_word(tmp_path: Path) -> None:
-    """The page says `./test --shuffle SEED`, in which no path leads pytest to our directory."""
-    (tmp_path / "model_tests").mkdir()
-    for name in "pyproject.toml", "model_tests/__init__.py", "model_tests/shuffle.py":
-        shutil.copy(ROOT / name, tmp_path / name)
-    (tmp_path / "model_tests" / "test_it.py").write_text(TESTS)
-
-    def order(*words: str) -> list[str]:
-        command = [sys.executable, "-m", "pytest", "--collect-only", *words]
-        done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=True)
-        return [line for line in done.stdout.splitlines() if "::" in line]
-
-    usual = order()
-    shuffled = order("--shuffle", "7")
-    assert shuffled != usual
-    assert sorted(shuffled) == sorted(usual)

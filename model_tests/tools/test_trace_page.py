@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import json
-from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
+from typing import TYPE_CHECKING
 from xml.etree import ElementTree
 
 import pytest
@@ -19,7 +18,10 @@ from lychgate_tools.traces.disk import files_of
 from lychgate_tools.traces.figure import describe, figure
 from lychgate_tools.traces.file_contents import NULS, of_cells, of_file
 from lychgate_tools.traces.trace import Difference, Excerpt, File, Piece, Step, Survivor, Trace
-from model_tests.harness.browser import Browser
+from model_tests.harness.browser import resize, tab, visit  # noqa: F401
+
+if TYPE_CHECKING:
+    from playwright.sync_api import Page
 
 A, TORN = Piece("record", "a"), Piece("torn", "b")
 LOG = File("log", (A,), (Survivor((A,)), Survivor((TORN,), is_bad=True)), "locked by A")
@@ -39,113 +41,87 @@ TRACE = Trace(
 )
 
 
-@pytest.fixture(scope="module")
-def browser(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
-    browser = Browser(tmp_path_factory.mktemp("browser"))
-    yield browser
-    browser.end()
-
-
-def show(browser: Browser, html: str, place: Path, width: int = 1280) -> None:
+def show(tab: Page, html: str, place: Path, width: int = 1280) -> None:
     (place / "page.html").write_text(html, encoding="utf-8")
-    browser.resize(width, 800)
-    browser.open(place / "page.html")
+    resize(tab, width, 800)
+    visit(tab, place / "page.html")
 
 
-def visible(browser: Browser, selector: str) -> list[str]:
+def visible(tab: Page, selector: str) -> list[str]:
     """Return the text of each element with this selector that the reader can see."""
-    found = f"[...document.querySelectorAll({json.dumps(selector)})]"
-    texts = browser.js(f"{found}.filter((it) => it.checkVisibility()).map((it) => it.textContent)")
+    texts = tab.locator(selector).filter(visible=True).all_text_contents()
     return [" ".join(text.split()) for text in texts]
 
 
-def click(browser: Browser, selector: str) -> None:
-    element = f"document.querySelector({json.dumps(selector)})"
-    browser.js(f"{element}.focus(); {element}.click()")
-
-
-def press(browser: Browser, key: str) -> None:
-    for kind in ("keyDown", "keyUp"):
-        browser.call("Input.dispatchKeyEvent", type=kind, key=key)
-
-
 @pytest.mark.slow
-def test_a_page_opens_at_the_gap_and_hides_what_does_not_matter(
-    browser: Browser, tmp_path: Path
-) -> None:
-    show(browser, draw.page(TRACE), tmp_path)
-    assert visible(browser, ".broken") == ["Broken on purpose. The fsync is left out."]
-    assert visible(browser, ".steps li") == [
+def test_a_page_opens_at_the_gap_and_hides_what_does_not_matter(tab: Page, tmp_path: Path) -> None:
+    show(tab, draw.page(TRACE), tmp_path)
+    assert visible(tab, ".broken") == ["Broken on purpose. The fsync is left out."]
+    assert visible(tab, ".steps li") == [
         "1 Init",
         "3 A Write",
         "missing A Fsync",
         "4 PowerCut ✗",
     ]
-    assert visible(browser, ".place") == ["Missing step A Fsync"]
-    assert [text[:6] for text in visible(browser, "del")] == ["fsync("]
-    assert visible(browser, "svg .name") == ["log"]
-    click(browser, ".current summary")
-    assert visible(browser, "svg .name") == ["log", "bystander"]
-    assert browser.errors == []
+    assert visible(tab, ".place") == ["Missing step A Fsync"]
+    assert [text[:6] for text in visible(tab, "del")] == ["fsync("]
+    assert visible(tab, "svg .name") == ["log"]
+    tab.click(".current summary")
+    assert visible(tab, "svg .name") == ["log", "bystander"]
 
 
 @pytest.mark.slow
-def test_keys_and_buttons_skip_hidden_steps_until_all_are_shown(
-    browser: Browser, tmp_path: Path
-) -> None:
-    show(browser, draw.page(TRACE), tmp_path)
+def test_keys_and_buttons_skip_hidden_steps_until_all_are_shown(tab: Page, tmp_path: Path) -> None:
+    show(tab, draw.page(TRACE), tmp_path)
     for expected in ("Step 3 of 4 A Write", "Step 1 of 4 Init", "Step 1 of 4 Init"):
-        press(browser, "ArrowLeft")
-        assert visible(browser, ".place") == [expected]
-    click(browser, ".controls input")
-    click(browser, "[data-move='1']")
-    assert visible(browser, ".place") == ["Step 2 of 4 A Lock"]
-    click(browser, ".controls input")
-    assert visible(browser, ".place") == ["Step 3 of 4 A Write"]
-    click(browser, ".steps .violation button")
-    assert visible(browser, ".violated") == ["✗ The record is lost."]
-    assert browser.errors == []
+        tab.keyboard.press("ArrowLeft")
+        assert visible(tab, ".place") == [expected]
+    tab.click(".controls input")
+    tab.click("[data-move='1']")
+    assert visible(tab, ".place") == ["Step 2 of 4 A Lock"]
+    tab.click(".controls input")
+    assert visible(tab, ".place") == ["Step 3 of 4 A Write"]
+    tab.click(".steps .violation button")
+    assert visible(tab, ".violated") == ["✗ The record is lost."]
 
 
 @pytest.mark.slow
-def test_a_nested_stepper_moves_on_its_own(browser: Browser, tmp_path: Path) -> None:
+def test_a_nested_stepper_moves_on_its_own(tab: Page, tmp_path: Path) -> None:
     body = f"{draw.stepper(TRACE, {3: draw.stepper(TRACE)})}<script>{draw.SCRIPT}</script>"
-    show(browser, frame.page("Nested", body, draw.STYLE), tmp_path)
-    click(browser, ".panel .steps button")
-    press(browser, "ArrowRight")
-    assert visible(browser, ".place") == ["Missing step A Fsync", "Step 3 of 4 A Write"]
-    assert browser.errors == []
+    show(tab, frame.page("Nested", body, draw.STYLE), tmp_path)
+    tab.click(".panel .steps button")
+    tab.keyboard.press("ArrowRight")
+    assert visible(tab, ".place") == ["Missing step A Fsync", "Step 3 of 4 A Write"]
 
 
 @pytest.mark.slow
-def test_without_the_script_every_step_is_there(browser: Browser, tmp_path: Path) -> None:
-    show(browser, frame.page("No script", draw.stepper(TRACE), draw.STYLE), tmp_path)
-    assert len(visible(browser, ".place")) == 5 and visible(browser, "button") == []
+def test_without_the_script_every_step_is_there(tab: Page, tmp_path: Path) -> None:
+    show(tab, frame.page("No script", draw.stepper(TRACE), draw.STYLE), tmp_path)
+    assert len(visible(tab, ".place")) == 5 and visible(tab, "button") == []
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("width", [320, 390, 1280])
 def test_files_and_code_are_side_by_side_only_where_they_fit(
-    width: int, browser: Browser, tmp_path: Path
+    width: int, tab: Page, tmp_path: Path
 ) -> None:
-    show(browser, draw.page(TRACE), tmp_path, width)
-    assert browser.js("document.documentElement.scrollWidth") <= width
+    show(tab, draw.page(TRACE), tmp_path, width)
+    assert tab.evaluate("document.documentElement.scrollWidth") <= width
     tops = "[...document.querySelectorAll('.current .sides > *')].map((it) => it.offsetTop)"
-    assert (len(set(browser.js(tops))) == 1) is (width == 1280)
+    assert (len(set(tab.evaluate(tops))) == 1) is (width == 1280)
 
 
 @pytest.mark.slow
-def test_a_lesson_shows_its_answer_only_after_the_guess(browser: Browser, tmp_path: Path) -> None:
-    show(browser, render.page(LESSONS["no-fsync-dir"]), tmp_path, 390)
-    assert "directory" not in browser.js("document.body.innerText")
-    browser.js("[0, 4].forEach((n) => document.querySelectorAll('fieldset input')[n].click())")
-    click(browser, ".answer > summary")
-    browser.wait_for("document.querySelector('.told').textContent")
+def test_a_lesson_shows_its_answer_only_after_the_guess(tab: Page, tmp_path: Path) -> None:
+    show(tab, render.page(LESSONS["no-fsync-dir"]), tmp_path, 390)
+    assert "directory" not in tab.evaluate("document.body.innerText")
+    tab.evaluate("[0, 4].forEach((n) => document.querySelectorAll('fieldset input')[n].click())")
+    tab.click(".answer > summary")
+    tab.wait_for_function("document.querySelector('.told').textContent")
     told = "You missed: the old version. This cannot happen: nothing, because it is gone."
-    assert visible(browser, ".told") == [told]
-    assert visible(browser, ".place") == ["Missing step fsync the directory"]
-    assert browser.js("document.documentElement.scrollWidth") <= 390
-    assert browser.errors == []
+    assert visible(tab, ".told") == [told]
+    assert visible(tab, ".place") == ["Missing step fsync the directory"]
+    assert tab.evaluate("document.documentElement.scrollWidth") <= 390
 
 
 def test_the_changed_code_comes_first_if_no_step_differs() -> None:
