@@ -36,9 +36,12 @@ def test_the_specification_rejects_a_story_with_a_bug(bug: Mutant) -> None:
 
 @with_note("call")
 def test_the_comparison_with_the_store_finds_a_bug(bug: Mutant) -> None:
-    call, storage = bug.notes["call"].split()
+    call, storage, *ending = bug.notes["call"].split()
+    errors = Sweep(storage, "error")
+    if ending == ["power-cut"]:
+        errors = errors._replace(fsync_frequency=0.5, ends_in_power_cut=True)
     with planted(bug), pytest.raises(AssertionError, match=bug.notes["finds"]):
-        fail_each_step(call, Sweep(storage, "error"))
+        fail_each_step(call, errors)
 
 
 def test_hypothesis_shrinks_a_failure_of_the_queue_to_a_few_steps() -> None:
