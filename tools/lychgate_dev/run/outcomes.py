@@ -97,10 +97,10 @@ def _of_check(report: Report) -> list[str]:
 
 def _of_walk(report: Report) -> list[str]:
     """Say how much of each model was compared with the engine, or else show the first mismatch."""
-    lines = ["the engine matches the specification"]
+    lines = ["the disk backend matches the specification"]
     for row in report["models"]:
         if row["failure"]:
-            return ["the engine differs from the specification", row["error"]]
+            return ["the disk backend differs from the specification", row["error"]]
         lines.append(f"{row['model']}: {walk.coverage(row['taken'], row['edges'])}")
     return lines
 

@@ -31,7 +31,7 @@ _TONES = {Status.OK: "good", Status.NOT_TESTED: "note", Status.FAILED: "bad"}
 _SIGNS = {"good": "✓", "note": "?", "bad": "✗"}
 _METHODS = {
     "TLC": "every state of a small model of the design",
-    "Hypothesis": "the real engine, along the transitions that TLC has found",
+    "Hypothesis": "the disk backend, along the transitions that TLC has found",
     "conformance": "the disk backend on real files, with kills, races and simulated power cuts",
 }
 
@@ -67,7 +67,7 @@ def render(
 <p class="quiet">{frame.text(stamp)}</p>
 <ul class="parts">{"".join(_part(part) for part in parts)}</ul>
 {"".join(_failures(reports))}
-<h2>The protocols</h2>
+<h2>The protocols in the disk backend</h2>
 <table class="verdicts">
 <thead><tr><th scope="col">protocol</th>{"".join(_header(check) for check in CHECKS)}</tr></thead>
 {"".join(_row(row, reports.tlc) for row in table)}
@@ -186,7 +186,7 @@ def _failures(reports: Reports) -> Iterator[str]:
     if reports.machine:
         for row in reports.machine["models"]:
             if row["failure"]:
-                title = f"Hypothesis: the engine differs from `{row['model']}`"
+                title = f"Hypothesis: the disk backend differs from `{row['model']}`"
                 yield _failure(title, row["failure"], walk.command_of(row))
 
     if reports.suite:
