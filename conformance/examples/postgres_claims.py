@@ -22,7 +22,7 @@ from typing import Any, ClassVar
 import psycopg
 
 from lychgate_conformance.backends.sql_store import schema_name
-from lychgate_conformance.backends.sqlite_store import dead_record
+from lychgate_conformance.store_helpers import dead_record
 
 # Without the lock, two workers that start together would both try to create the tables.
 _TABLES = """

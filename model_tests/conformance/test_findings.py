@@ -65,7 +65,7 @@ def test_one_bug_under_three_interruptions_is_one_finding_without_a_fix() -> Non
 @pytest.mark.slow
 @needs_strace
 def test_sqlite_with_its_default_setting_loses_a_commit() -> None:
-    store = "lychgate_conformance.backends.sqlite_store:RollbackFull"
+    store = "examples.sqlite_store:RollbackFull"
     [finding] = run(Target(store), Options(["power-cut"], "open | task:a | list")).findings
     assert finding.effect is Effect.LOST and "unlink(store/p-db-journal)" in finding.cause.text
 
@@ -156,7 +156,7 @@ def test_every_sample_has_the_only_system_call_of_its_kind(seed: int) -> None:
 @pytest.mark.slow
 @needs_strace
 def test_sqlite_is_not_blamed_for_writing_after_the_failed_fsync_of_its_directory() -> None:
-    store = "lychgate_conformance.backends.sqlite_store:Wal"
+    store = "examples.sqlite_store:Wal"
     report = run(Target(store), Options(["power-cut"], "| open task:a |"))
     assert report.exit_code == 0, as_text(report)
 

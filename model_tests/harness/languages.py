@@ -12,7 +12,7 @@ import pytest
 from lychgate_conformance.adapter import python_adapter as python_source
 from model_tests.harness.paths import EXAMPLES
 
-STORE = "lychgate_conformance.backends.sqlite_store:Wal"
+STORE = "examples.sqlite_store:Wal"
 LANGUAGES = ("python", "node", "ruby", "c")
 
 _PROGRAMS = {"node": "node", "ruby": "ruby", "c": "cc"}

@@ -16,17 +16,17 @@ from typing import Any, cast
 
 import pytest
 
+from examples.sqlite_store import Rollback
 from lychgate import ConfigError, Limits, Queue, Refused, Registry, aio
 from lychgate_conformance import Options, Target, run
 from lychgate_conformance.adapter.python_adapter import dead_task
 from lychgate_conformance.adapter.resolve import BUILT_IN, resolve
-from lychgate_conformance.backends.sqlite_store import Rollback
 from lychgate_conformance.mutants import Mutant, catalogue
 from lychgate_conformance.report.result import Report
 from lychgate_conformance.report.text import as_text
 from lychgate_selftest.stores import unusual
 
-EXAMPLE = "lychgate_conformance.backends.sqlite_store:Rollback"
+EXAMPLE = "examples.sqlite_store:Rollback"
 CLAIMING = "examples.postgres_claims:PostgresClaims"
 SERVERS = {"postgres": "postgres", "mariadb": "mariadb", CLAIMING: "postgres"}
 MUST_BE_ACCEPTED = {EXAMPLE, "disk", "sqlite", "postgres", "mariadb"}

@@ -7,6 +7,8 @@ launch      turns a forked child into that process
 injector    holds a worker's system calls, and makes them fail or end early
 commands    names the request that a held call sends to a server
 commute     finds the pauses that would only repeat another
+latency     tells a slow call to a server from one that waits for a lock
+foreign     stops the suite at a task that it has not added
 deadline    ends a run when the time limit is reached
 roles       gives files names that are the same in every run
 server      starts and stops the server of `--server`

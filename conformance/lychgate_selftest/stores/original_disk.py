@@ -19,7 +19,7 @@ from contextlib import contextmanager, suppress
 from io import BufferedRandom
 from typing import Any, ClassVar
 
-from lychgate_conformance.backends.sqlite_store import dead_record
+from lychgate_conformance.store_helpers import dead_record
 
 _LOCK_TRIES, _LOCK_PAUSE_S = 2000, 0.005
 _CHUNK_BYTES = 4096

@@ -28,8 +28,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from typing import Any, ClassVar, TypeVar
 
-from lychgate_conformance.backends.sqlite_store import dead_record
 from lychgate_conformance.linux.scratch import server_tempdir
+from lychgate_conformance.store_helpers import dead_record
 
 _PLACE = "LYCHGATE_REMOTE"
 State = dict[str, Any]

@@ -22,7 +22,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any, ClassVar
 
-from lychgate_conformance.backends.sqlite_store import dead_record
+from lychgate_conformance.store_helpers import dead_record
 
 Row = dict[str, Any]
 

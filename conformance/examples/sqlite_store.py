@@ -4,7 +4,7 @@ A queue needs each task to belong to one process. So a process takes a number, h
 that number's file while it lives, and marks its tasks with the number. When it opens the store, it
 adopts the tasks of each number whose lock is free.
 
-`python_adapter.py lychgate_conformance.backends.sqlite_store:Wal` serves it as an adapter.
+`lychgate conform examples.sqlite_store:Rollback` tests it. Copy its two helpers along with it.
 
 With a rollback journal, `synchronous = FULL` is not enough. SQLite commits by deleting the journal,
 and with FULL it does not make that deletion durable, so a power cut may roll back an acknowledged
@@ -25,18 +25,13 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any, ClassVar
 
+from lychgate_conformance.store_helpers import dead_record, file_prefix
+
+_TIMEOUT_S = 30.0
 _TABLES = """
 CREATE TABLE IF NOT EXISTS tasks (owner INT, id TEXT, task TEXT, due REAL, PRIMARY KEY (owner, id));
 CREATE TABLE IF NOT EXISTS dead (place INTEGER PRIMARY KEY, id TEXT NOT NULL, record TEXT NOT NULL);
 """
-
-
-def _fsync(directory: Path) -> None:
-    fd = os.open(directory, os.O_RDONLY)
-    try:
-        os.fsync(fd)
-    finally:
-        os.close(fd)
 
 
 def _set(db: sqlite3.Connection, pragma: str) -> object:
@@ -65,46 +60,6 @@ def _try_lock(file: str) -> Iterator[bool]:
             yield True
 
 
-def make_directory(directory: Path) -> None:
-    """Create a directory with its parents, and make each new directory entry durable.
-
-    We fsync even if the directory exists, because its creator may have died before its own fsync.
-    """
-    missing = [parent for parent in directory.parents if not parent.exists()]
-    for parent in reversed([directory, *missing]):
-        parent.mkdir(exist_ok=True)
-        _fsync(parent.parent)
-
-
-def file_prefix(path: str, prefix: str) -> str:
-    """Create the directory of a store, and return the start of the paths of all its files."""
-    if "/" in prefix or "\0" in prefix:
-        raise ValueError("a prefix is the start of a file name")
-    make_directory(Path(path).absolute())
-    return os.path.join(Path(path).absolute(), prefix)
-
-
-def dead_record(
-    task_id: str, context: object, exception: object, task_class: str, attempts: int
-) -> dict[str, Any]:
-    """Return the fields of a dead task."""
-    try:
-        message = str(exception)
-    except Exception:  # `__str__` has raised, and the task must not be lost for that.
-        message = ""
-
-    return {
-        "task_id": task_id,
-        "task_class": task_class,
-        "attempts": attempts,
-        "context": context,
-        "error_class": type(exception).__qualname__,
-        "error_message": message,
-        "failed_at": time.time(),
-        "enqueued_at": None,
-    }
-
-
 class Rollback:
     """A task store with a rollback journal."""
 
@@ -129,13 +84,12 @@ class Rollback:
 
         with ExitStack() as stack:
             self.db = sqlite3.connect(
-                self.file, timeout=30.0, isolation_level=None, check_same_thread=False
+                self.file, timeout=_TIMEOUT_S, isolation_level=None, check_same_thread=False
             )
             stack.callback(self.db.close)
             for pragma in self.pragmas:
                 _set(self.db, pragma)
-            for statement in _TABLES.strip().split("\n"):
-                self.sql(statement)
+            self.prepare()
 
             # Take the lowest number that no living process has. Its lock shows that we are alive.
             self.owner = 0
@@ -149,6 +103,11 @@ class Rollback:
     def sql(self, statement: str, *values: object) -> list[Any]:
         with self.lock:
             return self.db.execute(statement, values).fetchall()
+
+    def prepare(self) -> None:
+        """Create the tables, unless they exist."""
+        for statement in _TABLES.strip().split("\n"):
+            self.sql(statement)
 
     def adopt(self) -> None:
         """Take over the tasks of the processes that have ended."""
@@ -209,6 +168,21 @@ class Wal(Rollback):
     """A task store with a write-ahead log."""
 
     pragmas: ClassVar[tuple[str, ...]] = ("journal_mode = WAL", "synchronous = FULL")
+
+    def prepare(self) -> None:
+        """Move the log into the database, before anything is appended to it.
+
+        After a kill, SQLite takes the log from the page cache, even a commit whose fsync has
+        failed. The disk lacks that commit, so a power cut would also lose all that follow it.
+        """
+        deadline = time.monotonic() + _TIMEOUT_S
+        while time.monotonic() < deadline:
+            [(is_busy, _, _)] = self.sql("PRAGMA wal_checkpoint(TRUNCATE)")
+            if not is_busy:
+                super().prepare()
+                return
+            time.sleep(0.01)  # SQLite does not wait for the checkpoint of another process.
+        raise TimeoutError("other processes keep the log of the database busy")
 
 
 class RollbackFull(Rollback):

@@ -1,0 +1,183 @@
+"""Second faults, which interrupt a store while it recovers from a first one.
+
+The suite knows nothing of torn tails or journals, so it finds a recovery by comparison. A *probe*
+is a run in which a fault interrupts the middle part of a scenario, and the worker then repeats that
+part. Each later change of a file that the undisturbed run did not make is taken for recovery, and
+gets a kill or an error in a further run.
+
+The kind `kill` has only runs with two kills. A pair with an error in it belongs to `error`.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict
+from collections.abc import Hashable, Iterator
+from dataclasses import replace
+from random import Random
+from typing import NamedTuple
+
+from lychgate_conformance.contract.scenario import Fault, FaultKind, Scenario
+from lychgate_conformance.execution.injector import Action
+from lychgate_conformance.execution.roles import Roles
+from lychgate_conformance.execution.runner import Run
+from lychgate_conformance.execution.target import BackendUnderTest
+from lychgate_conformance.search import budget
+from lychgate_conformance.search.finding import Kind
+from lychgate_conformance.search.options import Options
+from lychgate_conformance.search.plan import ScenarioSweep, fit_to_capabilities
+from lychgate_conformance.search.trial import kind_of
+
+_FAULT_KINDS = {Kind.KILL: (FaultKind.KILL,), Kind.ERROR: (FaultKind.KILL, FaultKind.FAIL)}
+
+
+class _Change(NamedTuple):
+    """A change of a file, described so that it is the same in every run."""
+
+    action: Action
+    role: str
+    is_new_file: bool
+    """Whether the same call has created the file, as it does with a temporary one."""
+
+
+class _Site(NamedTuple):
+    """A change and the one before it in its call, which together stand for a line of the store."""
+
+    previous: _Change | None
+    change: _Change
+
+    def deserves(self, kind: FaultKind) -> bool:
+        """Tell whether to try a fault here. A kill leaves the same before an fsync as after it."""
+        return kind is not FaultKind.KILL or self.change.action is not Action.SYNC
+
+
+def applies_to(backend: BackendUnderTest, sweep: ScenarioSweep) -> bool:
+    """Tell whether a sweep gets second faults. On a connection, the suite sees no changes.
+
+    The damage depends mostly on the call that is interrupted. So we skip the scenarios of the
+    model that only interrupt the calls of earlier ones again, but for the shortest.
+    """
+    if sweep.kind not in _FAULT_KINDS or not backend.capabilities.uses_path:
+        return False
+
+    earlier_calls: set[Hashable] = set()
+    for name, scenario in backend.model.scenarios.items():
+        calls = {(each.verb, each.size, *scenario.options) for each in scenario.during}
+        if name == sweep.name:
+            return scenario.is_one_call or not calls <= earlier_calls
+        earlier_calls |= calls
+    return True  # The user has written it, or it interrupts a compaction.
+
+
+class RecoverySearch:
+    """The probes of one sweep, and the second faults that they have shown to be possible."""
+
+    def __init__(
+        self, backend: BackendUnderTest, sweep: ScenarioSweep, baseline: Run, options: Options
+    ) -> None:
+        """Choose the probes, given a run of the sweep's scenario that had no fault."""
+        self._sweep = sweep
+        self._samples = options.samples
+        self._rng = Random(f"{options.seed} {sweep.name}")
+        self._roles = Roles(backend.fixed_paths)
+        self._usual_sites = set(self._sites(baseline).values())
+        self._candidates: defaultdict[tuple[_Site, FaultKind], list[Scenario]] = defaultdict(list)
+
+        probes = list(self._all_probes(backend, baseline))
+        self._rng.shuffle(probes)
+        probes.sort(key=_is_torn, reverse=True)  # A torn write leaves most to repair.
+        self.probes = probes[: self._affordable(budget.PROBES)]
+
+    def _all_probes(self, backend: BackendUnderTest, baseline: Run) -> Iterator[Scenario]:
+        """Combine each first fault with each way in which the worker can go on after it."""
+        scenario = baseline.scenario
+        for kind in _FAULT_KINDS[self._sweep.kind]:
+            resumptions = backend.model.resumptions
+            if kind is FaultKind.KILL:  # A worker that has died can only start again.
+                resumptions = resumptions[-1:]
+
+            for faults in self._first_faults(baseline, kind):
+                for resumption in resumptions:
+                    during = scenario.during + resumption + scenario.during
+                    probe = replace(scenario, during=during, faults=faults)
+                    yield fit_to_capabilities(backend, probe)
+
+    def _first_faults(self, baseline: Run, kind: FaultKind) -> Iterator[tuple[Fault, ...]]:
+        """Yield a kill or an error at each site of a run, and in the middle of each write."""
+        numbers = {site: number for number, site in self._sites(baseline).items()}
+        for site, number in numbers.items():
+            if site.deserves(kind):
+                yield (Fault(number, kind),)
+            if FaultKind.SHORT in baseline.system_calls[number - 1].cuts:
+                yield Fault(number, FaultKind.SHORT), Fault(number + 1, kind)
+
+    def add(self, probe: Run) -> None:
+        """Note a second fault for each change with which a probe has recovered."""
+        first_faults = probe.scenario.faults
+        recovery: dict[_Site, int] = {}
+        for number, site in self._sites(probe).items():
+            if number > first_faults[-1].system_call_number and site not in self._usual_sites:
+                recovery.setdefault(site, number)
+
+        for site, number in recovery.items():
+            for kind in _FAULT_KINDS[self._sweep.kind]:
+                scenario = replace(probe.scenario, faults=(*first_faults, Fault(number, kind)))
+                if site.deserves(kind):
+                    self._candidates[site, kind].append(scenario)
+
+    @property
+    def possible(self) -> int:
+        """The number of scenarios from which `sample` draws."""
+        return sum(map(len, self._groups()))
+
+    def sample(self) -> list[Scenario]:
+        """Return scenarios with two faults, beginning at the sites that few probes have reached.
+
+        Those repair one kind of damage, whereas the sites of every restart get their faults in
+        other scenarios too. Each site takes its earliest probes, which have done most damage.
+        """
+        groups = self._groups()
+        self._rng.shuffle(groups)
+        groups.sort(key=len)
+
+        chosen = [scenario for group in groups for scenario in group[: self._samples]]
+        return chosen[: self._affordable(budget.SECOND_FAULTS)]
+
+    def _groups(self) -> list[list[Scenario]]:
+        """Return the scenarios for each fault at each site. `error` leaves out those of `kill`."""
+        return [
+            group
+            for group in self._candidates.values()
+            if all(kind_of(scenario) is self._sweep.kind for scenario in group)
+        ]
+
+    def _affordable(self, runs: int) -> int:
+        """Scale a number of runs, and lower it if each of them must first grow the store."""
+        runs *= len(_FAULT_KINDS[self._sweep.kind])
+        if self._sweep.growth_cost:
+            runs = min(runs, math.ceil(budget.RECOVERY_COST_MAX / self._sweep.growth_cost))
+        return self._samples * runs
+
+    def _sites(self, run: Run) -> dict[int, _Site]:
+        """Return the site of each change in a run, by the number of its system call."""
+        sites = {}
+        last_changes: dict[int, _Change] = {}  # A call is known by the time at which it began.
+        creators: dict[str, int] = {}
+
+        pairs = zip(run.system_calls, run.enclosing_calls, strict=True)
+        for number, (system_call, call) in enumerate(pairs, 1):
+            if system_call.action is None:
+                continue
+            if system_call.action is Action.CREATE:
+                creators[system_call.path] = call.begun
+
+            role = self._roles.of(system_call.path, call.method)
+            is_new_file = creators.get(system_call.path) == call.begun
+            change = _Change(system_call.action, role, is_new_file)
+            sites[number] = _Site(last_changes.get(call.begun), change)
+            last_changes[call.begun] = change
+        return sites
+
+
+def _is_torn(probe: Scenario) -> bool:
+    return probe.faults[0].kind is FaultKind.SHORT
