@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from examples.plain_sqlite import Fifo
 from lychgate_conformance import Options, Target, run
 from lychgate_conformance.errors import AdapterError
 from lychgate_conformance.report.text import as_text
@@ -51,7 +52,7 @@ def test_at_most_one_job_is_claimed(
 
 def test_a_job_that_the_adapter_cannot_decode(shop: JobTable, tmp_path: Path) -> None:
     shop.sql("INSERT INTO jobs (value, due) VALUES ('no JSON', 0)")
-    with pytest.raises(AdapterError, match="cannot tell whether it is empty"):
+    with pytest.raises(AdapterError, match="cannot read a new store"):
         run(ignoring_path(JobTable, tmp_path, ON_A_SERVER), CALLS)
     assert shop.sql("SELECT due FROM jobs") == [(0,)]
 
@@ -78,3 +79,18 @@ def test_a_job_that_arrives_later_ends_the_run(tmp_path: Path) -> None:
     assert (report.exit_code, report.findings) == (3, ())
     assert "has not added to that store" in " ".join(as_text(report).split())
     assert not (tmp_path / "aged").exists()
+
+
+def test_a_plain_queue_that_ignores_its_path_is_not_drained(tmp_path: Path) -> None:
+    class OneQueue(Fifo):
+        def __init__(self, path: str) -> None:
+            super().__init__(str(tmp_path / "orders"))
+
+    with closing(OneQueue("")) as orders:
+        orders.push("first")
+        orders.push("second")
+
+    with pytest.raises(AdapterError, match="has pushed it back"):
+        run(Target(OneQueue), Options(["calls"]))
+    with closing(OneQueue("")) as orders:
+        assert [orders.pop() for _ in range(3)] == ["second", "first", None]

@@ -38,8 +38,8 @@ def check_no_foreign_tasks(call: Call, history: Sequence[Call]) -> None:
         return
 
     adds = [each for each in history if each.method in _VALUE_FIELDS]
-    if any(add.operation.key in TEXTS for add in adds):
-        return  # A bug with awkward texts can change both the id and the value.
+    if any(add.operation.key in TEXTS or add.is_uncertain for add in adds):
+        return  # An awkward text or a lost reply may leave us without the id of a damaged task.
 
     own_ids = {_added_id(add) for add in adds}
     own_values = [add.request[_VALUE_FIELDS[add.method]] for add in adds]

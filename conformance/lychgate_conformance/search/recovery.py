@@ -2,8 +2,8 @@
 
 The suite knows nothing of torn tails or journals, so it finds a recovery by comparison. A *probe*
 is a run in which a fault interrupts the middle part of a scenario, and the worker then repeats that
-part. Each later change of a file that the undisturbed run did not make is taken for recovery, and
-gets a kill or an error in a further run.
+part. Each later change of a file that the undisturbed run did not make is taken for recovery, and a
+sample of these changes gets a kill or an error in further runs.
 
 The kind `kill` has only runs with two kills. A pair with an error in it belongs to `error`.
 """
@@ -55,14 +55,16 @@ def applies_to(backend: BackendUnderTest, sweep: ScenarioSweep) -> bool:
     """Tell whether a sweep gets second faults. On a connection, the suite sees no changes.
 
     The damage depends mostly on the call that is interrupted. So we skip the scenarios of the
-    model that only interrupt the calls of earlier ones again, but for the shortest.
+    model that only interrupt the calls of earlier ones again, unless they have just one call.
     """
     if sweep.kind not in _FAULT_KINDS or not backend.capabilities.uses_path:
         return False
 
     earlier_calls: set[Hashable] = set()
     for name, scenario in backend.model.scenarios.items():
-        calls = {(each.verb, each.size, *scenario.options) for each in scenario.during}
+        is_new_store = not scenario.before
+        setting = (is_new_store, *scenario.options)
+        calls = {(operation.verb, operation.size, setting) for operation in scenario.during}
         if name == sweep.name:
             return scenario.is_one_call or not calls <= earlier_calls
         earlier_calls |= calls
@@ -104,6 +106,7 @@ class RecoverySearch:
 
     def _first_faults(self, baseline: Run, kind: FaultKind) -> Iterator[tuple[Fault, ...]]:
         """Yield a kill or an error at each site of a run, and in the middle of each write."""
+        # A loop gets its fault in its last turn, when most of its work is done.
         numbers = {site: number for number, site in self._sites(baseline).items()}
         for site, number in numbers.items():
             if site.deserves(kind):
@@ -133,8 +136,8 @@ class RecoverySearch:
     def sample(self) -> list[Scenario]:
         """Return scenarios with two faults, beginning at the sites that few probes have reached.
 
-        Those repair one kind of damage, whereas the sites of every restart get their faults in
-        other scenarios too. Each site takes its earliest probes, which have done most damage.
+        Such a site repairs one kind of damage. A site that every probe reaches is part of any
+        restart, which other scenarios interrupt too. A group begins with its torn writes.
         """
         groups = self._groups()
         self._rng.shuffle(groups)
@@ -144,7 +147,10 @@ class RecoverySearch:
         return chosen[: self._affordable(budget.SECOND_FAULTS)]
 
     def _groups(self) -> list[list[Scenario]]:
-        """Return the scenarios for each fault at each site. `error` leaves out those of `kill`."""
+        """Return the scenarios for each fault at each site.
+
+        `error` leaves out a kill at a site that also follows a kill, because `kill` tries that.
+        """
         return [
             group
             for group in self._candidates.values()
