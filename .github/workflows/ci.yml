@@ -1,4 +1,4 @@
-# Runs each part of .ci/run as a job, on the oldest and the newest Python that we support.
+# Runs each default part of .ci/run as a job, on the oldest and the newest Python that we support.
 name: CI
 
 on:
@@ -17,7 +17,7 @@ jobs:
       fail-fast: false
       matrix:
         python: ["3.11", "3.15"]
-        part: [tests, models, suite, ordinary]
+        part: [ordinary, tests, models, suite]
     # The script expects root on Debian. It needs privileges because some tests mount file systems.
     container:
       image: python:${{ matrix.python }}-bookworm

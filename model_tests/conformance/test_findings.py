@@ -140,7 +140,9 @@ def test_a_known_failure_does_not_make_the_guarantee_that_it_blocks_pass() -> No
 @pytest.mark.slow
 def test_one_blocked_scenario_is_enough_to_leave_a_guarantee_untested() -> None:
     known = {Signature(Kind.CALLS, "remove_task", Effect.CAME_BACK): ""}
-    report = run(Target(stores.KeepsRemoved), Options(["error"], known=known))
+    report = run(
+        Target(stores.KeepsRemoved), Options(["error"], "add-task,remove-task", known=known)
+    )
     assert report.exit_code == 2
     assert any("remove-task" in guarantee.reason for guarantee in report.guarantees)
 

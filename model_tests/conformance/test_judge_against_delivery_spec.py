@@ -197,7 +197,7 @@ def walk(
 ONE_ITEM = Bounds(items=1, lease=2, delay=1, latest=4, attempts=2)
 TWO_ITEMS = Bounds(items=2, lease=1, delay=0, latest=2, attempts=2)
 BOTH = pytest.mark.parametrize(
-    "bounds", [ONE_ITEM, pytest.param(TWO_ITEMS, marks=pytest.mark.slow)], ids=str
+    "bounds", [ONE_ITEM, pytest.param(TWO_ITEMS, marks=pytest.mark.weekly)], ids=str
 )
 
 

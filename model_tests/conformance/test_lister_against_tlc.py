@@ -106,7 +106,11 @@ def listed(
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("calls", "length"),
-    [(EVERY_CALL, 3), (ON_ONE_FILE, 4), (ON_NAMES, 4)],
+    [
+        (EVERY_CALL, 3),
+        pytest.param(ON_ONE_FILE, 4, marks=pytest.mark.weekly),
+        pytest.param(ON_NAMES, 4, marks=pytest.mark.weekly),
+    ],
     ids=["every call", "one file", "names"],
 )
 def test_the_lister_stays_within_the_specification(calls: list[Call], length: int) -> None:

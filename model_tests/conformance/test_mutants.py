@@ -16,15 +16,19 @@ from lychgate_tools.sql_server import missing_server, server_for
 from lychgate_tools.tlc.spec_dir import Spec
 from lychgate_tools.ui import ExitCode
 from model_tests.harness.paths import ROOT
+from model_tests.harness.profiles import sweep_stride
 
 MUTANTS = trial.suite_mutants()
 FIRST_WINS = MUTANTS["first-wins"]
+SAMPLE = {*list(MUTANTS)[:: sweep_stride()], *switches()}
+"""The quick profile tries the bugs of the chapters, and a fifth of the others."""
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("mutant", MUTANTS.values(), ids=MUTANTS)
-def test_the_suite_catches_a_mutant(mutant: Mutant) -> None:
+@pytest.mark.parametrize("name", [name for name in MUTANTS if name in SAMPLE])
+def test_the_suite_catches_a_mutant(name: str) -> None:
     """If a scenario has changed, `./dev mutants --search NAME` finds the new note."""
+    mutant = MUTANTS[name]
     if why := trial.missing_program(mutant) or missing_server(mutant.backend):
         pytest.skip(why)
     with server_for(mutant.backend):

@@ -1,6 +1,6 @@
 """Our own backends and the plain stores of the examples pass samples of the suite.
 
-`.ci/run suite` and `./run --all` run the whole suite on both engines and on the delivery queue.
+`./run --all` runs the whole suite on both engines and on the delivery queue.
 """
 
 from __future__ import annotations
@@ -27,7 +27,9 @@ def test_the_engine_passes_random_calls_and_kills(backend: str) -> None:
 @pytest.mark.slow
 @needs_strace
 @pytest.mark.parametrize("store", ["KeyValue", "Fifo"])
-@pytest.mark.parametrize("scenario", ["random-1", "first-use", "remove-task"])
+@pytest.mark.parametrize(
+    "scenario", ["random-1", "remove-task", pytest.param("first-use", marks=pytest.mark.weekly)]
+)
 def test_plain_stores(store: str, scenario: str) -> None:
     """A store needs only `put`, `get`, `delete` and `list`, or `push` and `pop` (F2)."""
     report = run(Target(f"examples.plain_sqlite:{store}"), Options(scenario=scenario))

@@ -1,6 +1,6 @@
 """The Hypothesis profiles, which say how many examples the tests try, and which ones.
 
-    quick     the default: fixed seeds, a fifth of the examples, and a fifth of each sweep
+    quick     the default: fixed seeds, a fifth of the examples and of each sweep, no `weekly` test
     thorough  what `./test --all` uses: fixed seeds, all examples, and whole sweeps
     explore   like `thorough`, but with new seeds; it first repeats the examples that have failed
 
@@ -34,6 +34,10 @@ settings.load_profile("quick")
 
 def has_fixed_seeds() -> bool:
     return bool(settings().derandomize)
+
+
+def is_quick() -> bool:
+    return int(settings().max_examples) < _ALL_EXAMPLES
 
 
 def scaled(examples: int) -> int:

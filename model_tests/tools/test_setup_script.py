@@ -378,3 +378,17 @@ def test_a_skip_fails_ci_and_each_reason_gets_one_line(place: Path) -> None:
     assert code == 1
     assert lines[:2] == ["skipped: 1 (no Ruby)", "skipped: 2 (no strace)"]
     assert lines[-1].startswith("FAILED: CI may skip no test")
+
+
+@pytest.mark.parametrize(("words", "code"), [(["--help"], 0), (["models", "modles"], 4)])
+def test_ci_reads_its_arguments_before_it_installs(
+    place: Path, words: list[str], code: int
+) -> None:
+    shutil.copy(ROOT / ".ci" / "run", place / ".ci" / "run")
+    for program in "python3", "apt-get":
+        _python(place, program, _fake())
+
+    env = {"PATH": str(place.parent / "bin"), "HOME": str(place.parent)}
+    done = subprocess.run([place / ".ci" / "run", *words], env=env, capture_output=True)
+    assert done.returncode == code
+    assert not (place.parent / "calls").exists()

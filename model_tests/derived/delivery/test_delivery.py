@@ -390,7 +390,7 @@ SLOW_MODELS = [
 
 @pytest.mark.parametrize(
     "model",
-    [*QUICK_MODELS, *(pytest.param(name, marks=pytest.mark.slow) for name in SLOW_MODELS)],
+    [*QUICK_MODELS, *(pytest.param(name, marks=pytest.mark.weekly) for name in SLOW_MODELS)],
 )
 def test_every_edge(model: str) -> None:
     walk_every_edge(Delivery, model)

@@ -283,8 +283,8 @@ class DeliveryLeases(SpecMachine):
     "model",
     [
         "DeliverySpecOne",
-        pytest.param("DeliverySpecSteady", marks=pytest.mark.slow),
-        pytest.param("DeliverySpecShort", marks=pytest.mark.slow),
+        pytest.param("DeliverySpecSteady", marks=pytest.mark.weekly),
+        pytest.param("DeliverySpecShort", marks=pytest.mark.weekly),
     ],
 )
 def test_every_edge(model: str) -> None:

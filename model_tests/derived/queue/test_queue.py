@@ -12,7 +12,7 @@ from model_tests.harness.search import reporting_statistics
 
 # Short and long searches alternate, because xdist cannot take a busy worker's next test from it.
 @pytest.mark.hypothesis
-@pytest.mark.parametrize("examples", [100, pytest.param(1000, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("examples", [100, pytest.param(1000, marks=pytest.mark.weekly)])
 @pytest.mark.parametrize("storage", STORAGES)
 def test_random_histories(storage: str, examples: int, request: pytest.FixtureRequest) -> None:
     with reporting_statistics(request.node):

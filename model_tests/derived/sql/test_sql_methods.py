@@ -97,6 +97,8 @@ class SqlMethods(SqlStore):
         return end
 
 
-@pytest.mark.parametrize("model", ["SqlDead", pytest.param("SqlTakenOver", marks=pytest.mark.slow)])
+@pytest.mark.parametrize(
+    "model", ["SqlDead", pytest.param("SqlTakenOver", marks=pytest.mark.weekly)]
+)
 def test_every_edge(model: str) -> None:
     walk_every_edge(SqlMethods, model)

@@ -14,13 +14,15 @@ def test_every_edge(model: str) -> None:
     walk_every_edge(SqlStore, model)
 
 
-@pytest.mark.slow
+@pytest.mark.weekly
 @pytest.mark.parametrize("model", ["Sql", "SqlAnswers", "SqlFreeze", "SqlTakenOver"])
 def test_every_edge_of_larger_models(model: str) -> None:
     walk_every_edge(SqlStore, model)
 
 
 @pytest.mark.hypothesis
-@pytest.mark.parametrize("model", ["SqlOutage", pytest.param("SqlFreeze", marks=pytest.mark.slow)])
+@pytest.mark.parametrize(
+    "model", ["SqlOutage", pytest.param("SqlFreeze", marks=pytest.mark.weekly)]
+)
 def test_random_behaviours(model: str) -> None:
     run_examples(SqlStore, model, examples=scaled(50))

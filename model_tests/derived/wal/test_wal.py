@@ -259,15 +259,15 @@ def _fits(real: Members, specified: Members) -> bool:
     "model",
     [
         "Wal",
-        pytest.param("WalRace", marks=pytest.mark.slow),
-        pytest.param("WalTasks", marks=pytest.mark.slow),
+        pytest.param("WalRace", marks=pytest.mark.weekly),
+        pytest.param("WalTasks", marks=pytest.mark.weekly),
     ],
 )
 def test_every_edge(model: str) -> None:
     walk_every_edge(Wal, model)
 
 
-@pytest.mark.slow
+@pytest.mark.weekly
 @pytest.mark.hypothesis
 def test_random_behaviours_with_two_faults() -> None:
     run_examples(Wal, "WalTwoFaults", examples=scaled(300))

@@ -1,5 +1,6 @@
-# Lets Hypothesis draw new examples once a week, because every other run uses fixed seeds.
-name: Explore
+# Runs what takes too long for each change: all of ./run --all, and Hypothesis with new seeds.
+# Start it by hand before a release.
+name: Weekly
 
 on:
   schedule:
@@ -10,9 +11,13 @@ permissions:
   contents: read
 
 jobs:
-  explore:
+  weekly:
     runs-on: ubuntu-latest
-    timeout-minutes: 180
+    timeout-minutes: 360
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [all, explore]
     # The script expects root on Debian. It needs privileges because some tests mount file systems.
     container:
       image: python:3.11-bookworm
@@ -21,12 +26,14 @@ jobs:
       - uses: actions/checkout@v7
       - name: Let root use the checkout
         run: git config --global --add safe.directory '*'
-      - run: .ci/run explore
-        timeout-minutes: 165  # The job's own limit would cancel the upload too.
-      - name: Keep the failing examples
+      - run: .ci/run ${{ matrix.part }}
+        timeout-minutes: 345  # The job's own limit would cancel the upload too.
+      - name: Keep the reports and the failing examples
         if: failure()
         uses: actions/upload-artifact@v7
         with:
-          name: hypothesis
-          path: .hypothesis/
+          name: ${{ matrix.part }}
+          path: |
+            reports/
+            .hypothesis/
           include-hidden-files: true
