@@ -122,11 +122,15 @@ class Wal:
                 with suppress(OSError):  # A log without tasks does no harm.
                     self._delete(self._files[-1])  # Discard
         finally:
-            self.needs_rewrite = True
-            while self._files:
-                with suppress(OSError):
-                    self._fs.close(self._files.pop().fd)
-            self.waiting = {}  # Any earlier, and a rewrite after an interrupt would drop the tasks.
+            self.close_descriptors()
+
+    def close_descriptors(self) -> None:
+        """Let go of our files without changing them, which is all that a forked child may do."""
+        self.needs_rewrite = True
+        while self._files:
+            with suppress(OSError):
+                self._fs.close(self._files.pop().fd)
+        self.waiting = {}  # Any earlier, and a rewrite after an interrupt would drop the tasks.
 
     def paths(self) -> list[str]:
         """Return the paths of the logs of all workers, ours and the orphans included."""
