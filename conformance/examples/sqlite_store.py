@@ -27,7 +27,7 @@ from typing import Any, ClassVar
 
 from lychgate_conformance.store_helpers import dead_record, file_prefix
 
-_TIMEOUT_S = 30.0
+_TIMEOUT_S = 30
 _TABLES = """
 CREATE TABLE IF NOT EXISTS tasks (owner INT, id TEXT, task TEXT, due REAL, PRIMARY KEY (owner, id));
 CREATE TABLE IF NOT EXISTS dead (place INTEGER PRIMARY KEY, id TEXT NOT NULL, record TEXT NOT NULL);
@@ -175,14 +175,27 @@ class Wal(Rollback):
         After a kill, SQLite takes the log from the page cache, even a commit whose fsync has
         failed. The disk lacks that commit, so a power cut would also lose all that follow it.
         """
+        # A checkpoint that waits within SQLite keeps its lock, and can deadlock with a reader that
+        # wants to write. So we do the waiting ourselves.
+        self.sql("PRAGMA busy_timeout = 0")
         deadline = time.monotonic() + _TIMEOUT_S
-        while time.monotonic() < deadline:
+        while not self.try_checkpoint():
+            if time.monotonic() > deadline:
+                raise TimeoutError("other processes keep the log of the database busy")
+            time.sleep(0.01)
+        self.sql(f"PRAGMA busy_timeout = {_TIMEOUT_S * 1000}")
+
+        super().prepare()
+
+    def try_checkpoint(self) -> bool:
+        """Empty the log. Return False if another process is in the way."""
+        try:
             [(is_busy, _, _)] = self.sql("PRAGMA wal_checkpoint(TRUNCATE)")
-            if not is_busy:
-                super().prepare()
-                return
-            time.sleep(0.01)  # SQLite does not wait for the checkpoint of another process.
-        raise TimeoutError("other processes keep the log of the database busy")
+        except sqlite3.OperationalError as error:
+            if not error.sqlite_errorname.startswith("SQLITE_BUSY"):
+                raise
+            return False
+        return not is_busy
 
 
 class RollbackFull(Rollback):
