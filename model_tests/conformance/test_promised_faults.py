@@ -32,8 +32,8 @@ class Promise(NamedTuple):
     scenario: str
     faults: str
     """The promised fault, in the words of `faults_of`."""
-    combined: str | None = None
-    """A combination of that fault with another one, which may find the mutant too."""
+    combined: tuple[str, ...] = ()
+    """The combinations of two faults that may find the mutant too."""
 
 
 APPEND = "dead:a | dead:b | dead:c"
@@ -47,7 +47,16 @@ PROMISES = [
     Promise("kill", "before each change", "unlink-then-rename", REMOVE, "kill"),
     Promise("kill", "within a write", "store-no-repair", APPEND, "short write, kill"),
     Promise("kill", "between calls", "record-not-flushed", FIRST_APPEND, ""),
-    Promise("error", "fails once", "clean-up-hides-the-error", APPEND, "fail", "short write, fail"),
+    Promise("kill", "killed again", "repair-writes-back", APPEND, "short write, kill, kill"),
+    Promise(
+        "error",
+        "fails once",
+        "clean-up-hides-the-error",
+        APPEND,
+        "fail",
+        ("short write, fail", "fail, fail"),
+    ),
+    Promise("error", "the recovery", "heal-publishes-half-a-copy", APPEND, "fail, fail"),
     Promise("error", "fails for good", "gives-up-silently", APPEND, "break"),
     Promise(
         "error",
@@ -55,10 +64,10 @@ PROMISES = [
         "short-read-is-the-end",
         "dead:a*9000 | dead:b |",
         "short read",
-        "short read, fail",
+        ("short read, fail",),
     ),
     Promise("error", "writes are short", "short-write-begun-anew", APPEND, "short write"),
-    Promise("pause", "goes on", "counts-before-removing", REMOVE, "go", "go, go"),
+    Promise("pause", "goes on", "counts-before-removing", REMOVE, "go", ("go, go",)),
     Promise("pause", "dies", "waiter-trusts-the-holder", "| open |", "kill"),
     Promise(
         "power-cut",
@@ -66,11 +75,18 @@ PROMISES = [
         "fsync-after-rename",
         "dead:a dead:b | drop:a | list",
         "cut",
-        "fail, cut",
+        ("fail, cut",),
     ),
     Promise("power-cut", "after a kill", "trusts-the-renamer", REMOVE, "kill, cut"),
     Promise("power-cut", "a failed call", "fsync-tried-again", APPEND, "fail, cut"),
-    Promise("power-cut", "during a recovery", "repairs-in-place", APPEND, "cut, cut"),
+    Promise(
+        "power-cut",
+        "during a recovery",
+        "repairs-in-place",
+        APPEND,
+        "cut, cut",
+        ("short write, kill, kill", "short write, kill, fail"),
+    ),
     Promise("threads", "Four threads", "one-thread-only", "", ""),
     Promise("fork", "A parent and its child", "one-process-only", "", ""),
     Promise("space", "less than half", "never-rotates", "", ""),
@@ -132,4 +148,5 @@ def test_only_the_promised_fault_finds_a_mutant(promise: Promise) -> None:
 
     options = Options([*WEAKER[promise.kind], promise.kind], promise.scenario)
     found = {(failure.kind, faults_of(failure)) for failure in failures(promise.mutant, options)}
-    assert found - {(promise.kind, promise.combined)} == {(promise.kind, promise.faults)}
+    required = {(kind, faults) for kind, faults in found if faults not in promise.combined}
+    assert required == {(promise.kind, promise.faults)}

@@ -50,6 +50,12 @@ def test_at_most_one_job_is_claimed(
     assert shop.sql("SELECT count(owner) FROM jobs") == [(1,)]
 
 
+def test_a_real_dead_task_stops_the_suite(shop: JobTable, tmp_path: Path) -> None:
+    shop.sql("INSERT INTO jobs (value, failed) VALUES ('1', 1)")
+    with pytest.raises(AdapterError, match="list_dead_tasks has returned.* has added nothing"):
+        run(ignoring_path(JobTable, tmp_path), CALLS)
+
+
 def test_a_job_that_the_adapter_cannot_decode(shop: JobTable, tmp_path: Path) -> None:
     shop.sql("INSERT INTO jobs (value, due) VALUES ('no JSON', 0)")
     with pytest.raises(AdapterError, match="cannot read a new store"):
@@ -81,8 +87,13 @@ def test_a_job_that_arrives_later_ends_the_run(tmp_path: Path) -> None:
     assert not (tmp_path / "aged").exists()
 
 
-def test_a_plain_queue_that_ignores_its_path_is_not_drained(tmp_path: Path) -> None:
+@pytest.mark.parametrize("uses_path", [True, False])
+def test_a_plain_queue_that_ignores_its_path_is_not_drained(
+    uses_path: bool, tmp_path: Path
+) -> None:
     class OneQueue(Fifo):
+        capabilities = {"uses_path": uses_path}
+
         def __init__(self, path: str) -> None:
             super().__init__(str(tmp_path / "orders"))
 
@@ -90,7 +101,7 @@ def test_a_plain_queue_that_ignores_its_path_is_not_drained(tmp_path: Path) -> N
         orders.push("first")
         orders.push("second")
 
-    with pytest.raises(AdapterError, match="has pushed it back"):
+    with pytest.raises(AdapterError, match="has pushed it back|requeued"):
         run(Target(OneQueue), Options(["calls"]))
     with closing(OneQueue("")) as orders:
         assert [orders.pop() for _ in range(3)] == ["second", "first", None]

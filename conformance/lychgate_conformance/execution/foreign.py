@@ -52,7 +52,8 @@ def check_no_foreign_tasks(call: Call, history: Sequence[Call]) -> None:
         raise ForeignTasks(
             f"{call.method} has returned {short_list(foreign)}, "
             "which the suite has not added to that store",
-            "By now it may have claimed any task that the adapter reaches, and moved its times.",
+            "Unless the adapter changes both ids and values, that is somebody's real task. "
+            "The suite may have added, claimed, removed or aged any task within its reach.",
         )
 
 

@@ -43,6 +43,7 @@ class _Change(NamedTuple):
 class _Site(NamedTuple):
     """A change and the one before it in its call, which together stand for a line of the store."""
 
+    method: str
     previous: _Change | None
     change: _Change
 
@@ -180,7 +181,7 @@ class RecoverySearch:
             role = self._roles.of(system_call.path, call.method)
             is_new_file = creators.get(system_call.path) == call.begun
             change = _Change(system_call.action, role, is_new_file)
-            sites[number] = _Site(last_changes.get(call.begun), change)
+            sites[number] = _Site(call.method, last_changes.get(call.begun), change)
             last_changes[call.begun] = change
         return sites
 
