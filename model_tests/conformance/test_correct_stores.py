@@ -43,6 +43,7 @@ def assert_passed(report: Report) -> None:
         ("lychgate_selftest.stores.log_queue:LogQueue", "claim-and-ack"),
         ("examples.sqlite_queue:SqliteQueue", "random-3"),
         ("examples.sqlite_queue:SqliteQueue", "put:a claim quarantine*5000"),
+        ("examples.sqlite_queue:SqliteQueue", "put:a | claim | claim"),
     ],
 )
 def test_a_correct_store_passes(store: str, scenario: str) -> None:
