@@ -34,10 +34,19 @@ def tab() -> Iterator[Page]:
     api = pytest.importorskip("playwright.sync_api", reason=reason)
     is_root = os.geteuid() == 0  # Chromium refuses to use its sandbox as root.
 
+    # Chromium puts a Unix socket into TMPDIR, and the user's may be too long for its address.
+    environment = {**os.environ, "TMPDIR": "/tmp"}
+
     with api.sync_playwright() as playwright:
-        browser = playwright.chromium.launch(
-            executable_path=_find_chromium(), chromium_sandbox=not is_root
-        )
+        try:
+            browser = playwright.chromium.launch(
+                executable_path=_find_chromium(), chromium_sandbox=not is_root, env=environment
+            )
+        except api.Error as error:
+            if "sandboxing failed" not in error.message:
+                raise
+            pytest.skip("Chromium cannot use its sandbox here, which needs user namespaces")
+
         with closing(browser):
             # Like a phone, it obeys the viewport that a page declares.
             page = browser.new_context(is_mobile=True).new_page()
