@@ -4,7 +4,8 @@ A queue needs each task to belong to one process. So a process takes a number, h
 that number's file while it lives, and marks its tasks with the number. When it opens the store, it
 adopts the tasks of each number whose lock is free.
 
-`lychgate conform examples.sqlite_store:Rollback` tests it. Copy its two helpers along with it.
+In a checkout, `lychgate conform examples.sqlite_store:Rollback` tests it. Copy the module
+`lychgate_conformance.store_helpers` along with it.
 
 With a rollback journal, `synchronous = FULL` is not enough. SQLite commits by deleting the journal,
 and with FULL it does not make that deletion durable, so a power cut may roll back an acknowledged
