@@ -17,10 +17,11 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
+        python: ["3.11", "3.15"]
         part: [all, explore]
     # The script expects root on Debian. It needs privileges because some tests mount file systems.
     container:
-      image: python:3.11-bookworm
+      image: python:${{ matrix.python }}-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v7
@@ -32,7 +33,7 @@ jobs:
         if: failure()
         uses: actions/upload-artifact@v7
         with:
-          name: ${{ matrix.part }}
+          name: ${{ matrix.part }}-${{ matrix.python }}
           path: |
             reports/
             .hypothesis/

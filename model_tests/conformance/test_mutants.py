@@ -16,16 +16,18 @@ from lychgate_tools.sql_server import missing_server, server_for
 from lychgate_tools.tlc.spec_dir import Spec
 from lychgate_tools.ui import ExitCode
 from model_tests.harness.paths import ROOT
-from model_tests.harness.profiles import sweep_stride
 
 MUTANTS = trial.suite_mutants()
 FIRST_WINS = MUTANTS["first-wins"]
-SAMPLE = {*list(MUTANTS)[:: sweep_stride()], *switches()}
+SAMPLE = {*list(MUTANTS)[::5], *switches()}
 """The quick profile tries the bugs of the chapters, and a fifth of the others."""
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", [name for name in MUTANTS if name in SAMPLE])
+@pytest.mark.parametrize(
+    "name",
+    [name if name in SAMPLE else pytest.param(name, marks=pytest.mark.weekly) for name in MUTANTS],
+)
 def test_the_suite_catches_a_mutant(name: str) -> None:
     """If a scenario has changed, `./dev mutants --search NAME` finds the new note."""
     mutant = MUTANTS[name]

@@ -373,6 +373,11 @@ def test_the_verdict_names_a_linter_that_fails(place: Path, tool: str) -> None:
     assert lines[-1].startswith(f"FAILED: {tool.split()[0]}")
 
 
+def test_the_quick_profile_of_ci_keeps_the_linters(place: Path) -> None:
+    code, lines = _ending(place, "--all", "--hypothesis-profile=quick", FAILS="mypy")
+    assert (code, lines[-1]) == (1, "FAILED: mypy (no test was run)")
+
+
 def test_a_skip_fails_ci_and_each_reason_gets_one_line(place: Path) -> None:
     code, lines = _ending(place, "passes or skips", LYCHGATE_CI="1")
     assert code == 1

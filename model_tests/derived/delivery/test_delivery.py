@@ -376,7 +376,7 @@ def _cells(state: State, name: str) -> Any:
 
 
 QUICK_MODELS = ["DeliveryTinyFaultKill", "DeliveryTinyTwo", "DeliveryTinyHurt", "DeliveryTorn"]
-SLOW_MODELS = [
+WEEKLY_MODELS = [
     "DeliveryTinyCrash",
     "DeliveryTinyTwice",
     "DeliveryTinyKill",
@@ -390,7 +390,7 @@ SLOW_MODELS = [
 
 @pytest.mark.parametrize(
     "model",
-    [*QUICK_MODELS, *(pytest.param(name, marks=pytest.mark.weekly) for name in SLOW_MODELS)],
+    [*QUICK_MODELS, *(pytest.param(name, marks=pytest.mark.weekly) for name in WEEKLY_MODELS)],
 )
 def test_every_edge(model: str) -> None:
     walk_every_edge(Delivery, model)
