@@ -119,3 +119,21 @@ def test_an_fsync_whose_error_is_ignored_is_not_called_missing() -> None:
     [finding] = run(Target(IgnoresAFailedFsync), options).findings
     assert str(finding.signature) == "power-cut remove_task came-back (failed fsync of store)"
     assert finding.fix is None
+
+
+class SyncsNothingAfterReplay(journals.Journal):
+    """A worker that finds a log stays in the mode of its replay, and so syncs no change."""
+
+    def __init__(self, path: str, prefix: str, fsync_frequency: float) -> None:
+        super().__init__(path, prefix, fsync_frequency)
+        if self.log.stat().st_size:
+            self.unsynced = ("log",)
+
+    def close(self) -> None:
+        fsync(self.log)
+
+
+def test_a_loss_after_two_power_cuts_names_the_file_systems_whatever_the_first_has_torn() -> None:
+    store = Target(SyncsNothingAfterReplay)
+    [finding] = run(store, replace(APPEND, scenario="task:a | task:b |")).findings
+    assert (finding.crashes, finding.file_systems) == (2, ("ext4", "xfs", "btrfs"))

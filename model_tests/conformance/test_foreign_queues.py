@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import os
+from pathlib import Path
 from typing import Any
 
 import pytest
 
+from lychgate import ClaimLost
 from lychgate_conformance import Options, Report, Target, run
 from lychgate_conformance.contract.linearizability import Effect
 from lychgate_conformance.mutants import catalogue
@@ -194,3 +197,34 @@ def test_scenarios_and_races_can_be_chosen_together() -> None:
     with opened(Target(job_table.JobTable)) as backend:
         chosen = sweeps(backend, Options(["pause"], "claim,race-new"))
     assert [sweep.name for sweep in chosen] == ["claim", "race-new"]
+
+
+def test_a_job_that_is_failed_and_can_still_run_is_blamed_on_its_handoff() -> None:
+    class ListsItToo(job_table.JobTable):
+        def add_dead_task(self, task_id: str, *_details: object) -> None:
+            self.sql("UPDATE jobs SET failed = 1 WHERE id = ?", int(task_id))
+            raise ClaimLost(task_id)
+
+    [finding] = report_on(ListsItToo, "task:a pending wait*2 2/pending dead:a list").findings
+    assert (finding.operation, finding.effect) == ("add_dead_task", Effect.CAME_BACK)
+    assert "is listed as failed for good, although it can still run" in finding.text
+
+
+@pytest.mark.parametrize(("is_for_everybody", "exit_code"), [(True, 3), (False, 1)])
+def test_a_server_that_fails_is_no_finding_but_a_client_that_fails_is_one(
+    is_for_everybody: bool, exit_code: int, tmp_path: Path
+) -> None:
+    class LosesItsServer(job_table.JobTable):
+        capabilities = {**job_table.JobTable.capabilities, "uses_path": False}
+
+        def sql(self, statement: str, *values: object) -> list[Any]:
+            if (tmp_path / "server").exists() or (tmp_path / str(os.getpid())).exists():
+                raise ConnectionRefusedError("the server is down")
+            return super().sql(statement, *values)
+
+        def age(self, seconds: int) -> None:
+            (tmp_path / ("server" if is_for_everybody else str(os.getpid()))).touch()
+
+    report = report_on(LosesItsServer, "task:a wait pending")
+    assert report.exit_code == exit_code
+    assert ("check its server" in as_text(report)) == is_for_everybody

@@ -230,3 +230,14 @@ def test_a_worker_may_go_on_renewing_a_task_whose_retry_seemed_to_fail() -> None
         history.add(text)
     history.add("pending", [])
     assert history.effect() is None
+
+
+@pytest.mark.parametrize("limit", ["", "max_items", "segment_bytes", "max_segments"])
+def test_an_outbox_with_an_item_may_be_full_under_any_limit(limit: str) -> None:
+    history = History(profile="delivery", limits=True)
+    options = history.add("open")["options"]
+    if limit:
+        options[limit] = 8192
+    history.add("put:a", {"result": "OK", "seq": 1})
+    history.add("put:b", {"result": "FULL"})
+    assert history.effect() is (None if limit else Effect.WRONG_RESULT)
