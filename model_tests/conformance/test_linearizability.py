@@ -241,3 +241,21 @@ def test_an_outbox_with_an_item_may_be_full_under_any_limit(limit: str) -> None:
     history.add("put:a", {"result": "OK", "seq": 1})
     history.add("put:b", {"result": "FULL"})
     assert history.effect() is (None if limit else Effect.WRONG_RESULT)
+
+
+@pytest.mark.parametrize(("is_strict", "effect"), [(False, None), (True, Effect.LOST)])
+def test_a_failed_removal_may_show_for_one_id_at_once_and_for_another_later(
+    is_strict: bool, effect: Effect | None
+) -> None:
+    history = History(strict_after_failure=is_strict)
+    history.add("open")
+    history.add("dead:a")
+    added = history.add("dead:b")
+    history.add("drop:a+b", reply=FAILED, is_faulted=True)
+    error = {
+        "error_class": added["exception"]["class"],
+        "error_message": added["exception"]["message"],
+    }
+    history.add("list", [added | error | {"failed_at": 0, "enqueued_at": None}])
+    history.add("list", [])
+    assert history.effect() is effect
