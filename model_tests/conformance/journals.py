@@ -50,13 +50,19 @@ class Journal:
         with open(self.log, "ab") as log:
             log.write(self.before_line + json.dumps({task_id: task}).encode() + b"\n")
         self._fsync("log", self.log)
-        if self.log.stat().st_size > 500:
-            self.copy.write_text(json.dumps(self.tasks()))
-            self._fsync("copy", self.copy)
-            self.copy.rename(self.snapshot)
-            self._fsync("rename", self.folder)
-            os.truncate(self.log, 0)
-            fsync(self.log)
+        if self.is_full():
+            self.compact()
+
+    def is_full(self) -> bool:
+        return self.log.stat().st_size > 500
+
+    def compact(self) -> None:
+        self.copy.write_text(json.dumps(self.tasks()))
+        self._fsync("copy", self.copy)
+        self.copy.rename(self.snapshot)
+        self._fsync("rename", self.folder)
+        os.truncate(self.log, 0)
+        fsync(self.log)
 
     def add_task(self, task: Any, publish_at: float | None, task_id: str | None) -> str:
         task_id = task_id or secrets.token_hex(8)

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import math
 from collections import defaultdict
-from collections.abc import Hashable, Iterator
+from collections.abc import Iterator
 from dataclasses import replace
 from random import Random
 from typing import NamedTuple
@@ -25,7 +25,7 @@ from lychgate_conformance.execution.target import BackendUnderTest
 from lychgate_conformance.search import budget
 from lychgate_conformance.search.finding import Kind
 from lychgate_conformance.search.options import Options
-from lychgate_conformance.search.plan import ScenarioSweep, fit_to_capabilities
+from lychgate_conformance.search.plan import RecoverySweep, fit_to_capabilities
 from lychgate_conformance.search.trial import kind_of
 
 _FAULT_KINDS = {Kind.KILL: (FaultKind.KILL,), Kind.ERROR: (FaultKind.KILL, FaultKind.FAIL)}
@@ -52,31 +52,11 @@ class _Site(NamedTuple):
         return kind is not FaultKind.KILL or self.change.action is not Action.SYNC
 
 
-def applies_to(backend: BackendUnderTest, sweep: ScenarioSweep) -> bool:
-    """Tell whether a sweep gets second faults. On a connection, the suite sees no changes.
-
-    The damage depends mostly on the call that is interrupted. So we skip the scenarios of the
-    model that only interrupt the calls of earlier ones again, unless they have just one call.
-    """
-    if sweep.kind not in _FAULT_KINDS or not backend.capabilities.uses_path:
-        return False
-
-    earlier_calls: set[Hashable] = set()
-    for name, scenario in backend.model.scenarios.items():
-        is_new_store = not scenario.before
-        setting = (is_new_store, *scenario.options)
-        calls = {(operation.verb, operation.size, setting) for operation in scenario.during}
-        if name == sweep.name:
-            return scenario.is_one_call or not calls <= earlier_calls
-        earlier_calls |= calls
-    return True  # The user has written it, or it interrupts a compaction.
-
-
 class RecoverySearch:
     """The probes of one sweep, and the second faults that they have shown to be possible."""
 
     def __init__(
-        self, backend: BackendUnderTest, sweep: ScenarioSweep, baseline: Run, options: Options
+        self, backend: BackendUnderTest, sweep: RecoverySweep, baseline: Run, options: Options
     ) -> None:
         """Choose the probes, given a run of the sweep's scenario that had no fault."""
         self._sweep = sweep
