@@ -1,4 +1,4 @@
-"""Each machine notices the deliberate bugs of conformance/lychgate_selftest/machines.txt."""
+"""Each machine notices its deliberate bugs, which conformance/lychgate_selftest defines."""
 
 from __future__ import annotations
 

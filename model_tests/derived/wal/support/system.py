@@ -16,7 +16,7 @@ from unittest.mock import patch
 from lychgate import Disk, StorageError
 from lychgate.backend import PendingTask
 from lychgate.core import lines, wal
-from lychgate.core.fs import OpenMode
+from lychgate.core.fs import OpenMode, Status
 from lychgate.disk.format import wal_add_line
 from lychgate.records import Codec
 from lychgate_conformance.powercut.micro_ops import Node
@@ -91,9 +91,26 @@ class Logs(NamedTuple):
 
 
 class WorkerFs(ShortFs):
-    """Every close of this process reports an error, and its next listing may be out of date."""
+    """Every close of this process reports an error, and what it sees may be out of date.
+
+    While `looks_early` is set, each file that the process has not locked is empty, as it was just
+    after its creation. Its owner may have written all of it between that look and the lock.
+    """
 
     next_listing: list[str] | None = None
+    looks_early = False
+
+    def read(self, fd: int, offset: int, size: int) -> bytes:
+        data = super().read(fd, offset, size)
+        return b"" if self._seems_empty(fd) else data
+
+    def status(self, fd: int) -> Status:
+        status = super().status(fd)
+        return status._replace(size=0) if self._seems_empty(fd) else status
+
+    def _seems_empty(self, fd: int) -> bool:
+        lock = self._machine.locks.get(self._description(fd).node.number)
+        return self.looks_early and not self.has(lock)
 
     def close(self, fd: int) -> None:
         super().close(fd)
@@ -297,7 +314,12 @@ class System:
             assert sorted(result) == sorted(map(self._added.__getitem__, tasks)), "a task differs"
 
         worker.fs.next_listing = [FOREIGN_FILE, self._names.get(file, NEVER_CREATED)]
+
+        # The call may read the log before Claim, but must not rely on what it finds. A walk takes
+        # every edge and not every path, so it may never let the owner append in between.
+        worker.fs.looks_early = bool(self._machine.random.randrange(2))
         worker.begin(worker.disk.pending_tasks if wants_all else worker.disk.adopt_tasks, check)
+        worker.fs.looks_early = False
 
     def _waiting(self, name: str) -> frozenset[str]:
         return frozenset(self._machine.state["me"][name]["waiting"])
