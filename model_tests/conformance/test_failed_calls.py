@@ -77,4 +77,4 @@ def test_an_outbox_passes_if_the_same_calls_fail_again_and_again() -> None:
 def test_a_run_with_too_many_orders_counts_as_not_judged() -> None:
     report = on_a_full_disk(" ".join(f"put:item{number}" for number in range(20)))
     assert report.exit_code == 2 and not report.findings
-    assert "1 run, 1 not judged  (too many orders of failed calls" in as_text(report)
+    assert "1 run, 1 not judged  (too many orders of calls" in as_text(report)

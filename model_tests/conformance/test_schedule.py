@@ -79,6 +79,8 @@ def test_a_compaction_gets_each_kind_of_fault_before_the_basic_scenarios_have_al
 
     steps, report = first_steps(store, Options(kinds), has_faults_of_each_kind)
     assert "power-cut add-and-restart" not in steps
+    assert "search unfinished; no other kind so far" in as_text(report)
+
     head_start = steps[: steps.index("calls growth")]
     assert {"kill add-task", "error add-task", "power-cut add-dead"} <= set(head_start)
     assert re.search(r"runs so far: kill [1-9], error [1-9], power-cut [1-9]", as_text(report))
@@ -88,7 +90,7 @@ def test_a_compaction_gets_each_kind_of_fault_before_the_basic_scenarios_have_al
 def test_an_unfinished_run_says_whether_it_has_interrupted_a_recovery() -> None:
     options = Options(["kill"], "only-add-dead")
     _, report = first_steps("minimal", options, lambda steps: len(steps) == 3)
-    assert re.search("recovery: +not interrupted so far", as_text(report))
+    assert re.search("recovery: +not interrupted", as_text(report))
 
     [whole] = (each for each in run(Target("minimal"), options).guarantees if each.is_due)
     assert 0 < whole.tally.interrupted_recoveries < whole.tally.passed
@@ -104,7 +106,7 @@ def test_a_recovery_is_interrupted_early_and_the_order_does_not_depend_on_speed(
 
     options = Options(["kill", "error"])
     steps, report = first_steps(Segments, options, lambda steps: len(steps) == 200)
-    assert re.search(r"recovery: +interrupted \d+ times? so far", as_text(report))
+    assert re.search(r"recovery: +interrupted by a second fault in \d+ run", as_text(report))
     assert first_steps(Slow, options, lambda steps: len(steps) == 200)[0] == steps
 
 
