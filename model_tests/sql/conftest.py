@@ -8,6 +8,7 @@ server cannot be started, the test is skipped with the reason.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -16,6 +17,7 @@ from lychgate import Sql
 from lychgate.sql.options import driver_of
 from lychgate.sql.schema import apply
 from lychgate_tools.sql_server import SERVERS, SqlServer
+from model_tests.sql.network import Network, skip_unless_possible
 
 MakeSql = Callable[..., Sql]
 
@@ -61,6 +63,14 @@ def own_server(request: pytest.FixtureRequest) -> Iterator[SqlServer]:
     """Yield a separate server, which the test may stop."""
     with _running(request.param) as running:
         yield running
+
+
+@pytest.fixture(params=SLOW_SERVERS)
+def network(request: pytest.FixtureRequest) -> Iterator[Network]:
+    """Yield a separate server on a network that the test may cut."""
+    skip_unless_possible(request.param)
+    with ExitStack() as cleanup:
+        yield Network(request.param, cleanup)
 
 
 @pytest.fixture(params=["sqlite", *SLOW_SERVERS])

@@ -10,6 +10,7 @@ time (Q8).
 
 from __future__ import annotations
 
+import math
 import re
 import select
 import shlex
@@ -42,6 +43,16 @@ def check_version(database: str, version: str, oldest: str) -> None:
         raise ConfigError(
             f"{database} has version {version}, but lychgate needs {oldest} or newer; upgrade it"
         )
+
+
+def silence_limit(deadline: float) -> int:
+    """Return the whole seconds after which a server must end the session of a silent client.
+
+    A host that vanishes closes no connection, so its sessions would keep their places and their
+    locks for hours. Three deadlines are about `stale_threshold`, after which its claims end too.
+    A migration has a longer deadline, but must not block the next one for more than a minute.
+    """
+    return min(3 * math.ceil(deadline), 60)
 
 
 def is_readable(fd: int) -> bool:

@@ -12,6 +12,9 @@ such as a deadlock, and when only a new connection can help, as after a restart 
 server (Q13). In the second case we also close all idle connections. A connection whose state is in
 doubt is always closed.
 
+A server ends the session of a silent client, and the news may never reach us. So on a connection
+that has been idle for long, even a single statement gets a BEGIN, whose failure is definite.
+
 A forked child neither uses nor closes its parent's connections, because any message on the shared
 socket would break the parent's session. For SQLite, `fork.py` closes them before the fork.
 """
@@ -19,13 +22,15 @@ socket would break the parent's session. For SQLite, `fork.py` closes them befor
 from __future__ import annotations
 
 import enum
+import time
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
+from weakref import WeakKeyDictionary
 
 from lychgate.errors import ClosedError, LychgateError, Refused
-from lychgate.sql.driver import Connection, Driver, apply_command
+from lychgate.sql.driver import Connection, Driver, apply_command, silence_limit
 from lychgate.sql.errors import SchemaError, SqlError
 from lychgate.sql.fork import is_inherited, watch
 from lychgate.threads import OsThreads, Threads
@@ -130,6 +135,7 @@ class Pool:
         lanes[Lane.WRITER].size = 1  # SQLite lets only one connection write at a time.
         self._lanes = lanes
         self._borrowers: list[_Borrower] = []
+        self._last_used: WeakKeyDictionary[Connection, float] = WeakKeyDictionary()
         self._is_forking = False
         self._owner_pid = self._pid()
 
@@ -225,6 +231,11 @@ class Pool:
                 is_reused = False
             connection = connection or self._connect_or_borrow(lane)
 
+            # If a session has ended unnoticed, a BEGIN fails, and we can safely try again. A single
+            # statement would fail with an unknown outcome.
+            if single and self._may_have_expired(connection):
+                single = False
+
             if single:
                 may_commit = write
                 result = work(connection)
@@ -252,6 +263,15 @@ class Pool:
             raise translated(self.driver, error, step, not may_commit) from error
         finally:
             self._give(lane, connection, is_sound)
+
+    def _may_have_expired(self, connection: Connection) -> bool:
+        """Return True if the server could end this idle session before a request gets there."""
+        now = time.monotonic()
+        with self._free:
+            idle_s = now - self._last_used.get(connection, now)
+
+        deadline = self.driver.deadline
+        return idle_s + deadline > silence_limit(deadline)
 
     def _connect_or_borrow(self, lane: _Connections) -> Connection:
         """Return a new connection. If the server is full, return one of ours when it is free."""
@@ -339,6 +359,7 @@ class Pool:
         with self._free:
             lane.in_use -= 1
             if connection is not None and is_sound:
+                self._last_used[connection] = time.monotonic()
                 if self._borrowers:  # These callers wait because they could not connect.
                     self._borrowers.pop(0).connection = connection
                 else:

@@ -1,0 +1,48 @@
+"""A server forgets a host that has vanished, and a host that comes back works at once.
+
+The specification has no connections, so these tests drop the packets of real ones.
+"""
+
+from __future__ import annotations
+
+from contextlib import closing
+
+import pytest
+
+from lychgate import Sql
+from lychgate.sql.options import driver_of
+from lychgate.sql.schema import apply
+from model_tests.sql.network import Network, wait_until
+
+# The server should need 3 s. We stop waiting before the minute that the default options would take.
+PATIENCE_S = 45.0
+
+
+@pytest.mark.timed
+def test_the_server_forgets_a_silent_host(network: Network) -> None:
+    """The host has one idle session, and one that has locked the dead tasks.
+
+    No packet tells the host that they have ended. Its next call is a single statement, whose result
+    would be unknown if the pool sent it on the old connection.
+    """
+    apply(driver_of(network.local_url, str))
+    host = network.add_host()
+
+    with host.entered(), Sql(network.url, heartbeat_interval=1, stale_threshold=3) as backend:
+        driver = backend._pool.driver
+        with closing(driver.connect()) as unfinished:
+            unfinished.begin(write=True)
+            unfinished.rows(driver.dialect.lock_dead)
+            backend.add_task("before")
+            assert network.sessions() == [host.address] * 2
+
+            network.cut(host)
+            wait_until(lambda: not network.sessions(), "the sessions have ended", PATIENCE_S)
+
+        with Sql(network.local_url) as other:
+            other.add_dead_task("dead", None, "error", "Task", 1)
+            assert other.remove_dead_tasks(["dead"]) == 1
+
+        network.heal(host)
+        backend.add_task("after")
+        assert backend.depth().due == 2
