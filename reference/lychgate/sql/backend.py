@@ -136,7 +136,7 @@ class Sql:
         self._threads = threads
 
         driver = driver_of(url, OsFs().resolve, self._options.deadline, clock)
-        self._pool = Pool(driver, pool_size, self._clock.pid, threads, intercept)
+        self._pool = Pool(driver, pool_size, self._clock, threads, intercept)
         self._sql = Statements(driver.dialect)
         self._ids = TaskIds(self._clock)
         self._stats = Stats()

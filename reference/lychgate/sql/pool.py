@@ -22,13 +22,13 @@ socket would break the parent's session. For SQLite, `fork.py` closes them befor
 from __future__ import annotations
 
 import enum
-import time
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 from weakref import WeakKeyDictionary
 
+from lychgate.clock import Clock
 from lychgate.errors import ClosedError, LychgateError, Refused
 from lychgate.sql.driver import Connection, Driver, apply_command, silence_limit
 from lychgate.sql.errors import SchemaError, SqlError
@@ -108,7 +108,7 @@ class Pool:
         self,
         driver: Driver,
         size: int,
-        pid: Callable[[], int],
+        clock: Clock,
         threads: Threads = OsThreads(),
         intercept: Intercept = lambda step, transaction: transaction(),
     ) -> None:
@@ -116,7 +116,7 @@ class Pool:
         self.intercept = intercept
         self.location = ""  # The database has last given this result for `Dialect.location`.
         self._size = size
-        self._pid = pid
+        self._clock = clock
         self._threads = threads
         self._is_embedded = driver.dialect.is_embedded
         self._closed = False
@@ -137,16 +137,17 @@ class Pool:
         self._borrowers: list[_Borrower] = []
         self._last_used: WeakKeyDictionary[Connection, float] = WeakKeyDictionary()
         self._is_forking = False
-        self._owner_pid = self._pid()
+        self._owner_pid = self._clock.pid()
 
     def _notice_fork(self) -> None:
         """Start anew after a fork. Keep the parent's connections, so no finalizer closes them."""
-        if self._pid() != self._owner_pid:
+        if self._clock.pid() != self._owner_pid:
             _ABANDONED.append(self._lanes)
             self._start()
 
     def has_inherited(self, database: str) -> bool:
-        was_open = self._has_inherited or (self._pid() != self._owner_pid and self.open_count > 0)
+        is_child = self._clock.pid() != self._owner_pid
+        was_open = self._has_inherited or (is_child and self.open_count > 0)
         return was_open and database == self.driver.shown
 
     def rest(self) -> None:
@@ -266,7 +267,7 @@ class Pool:
 
     def _may_have_expired(self, connection: Connection) -> bool:
         """Return True if the server could end this idle session before a request gets there."""
-        now = time.monotonic()
+        now = self._clock.elapsed()
         with self._free:
             idle_s = now - self._last_used.get(connection, now)
 
@@ -359,7 +360,7 @@ class Pool:
         with self._free:
             lane.in_use -= 1
             if connection is not None and is_sound:
-                self._last_used[connection] = time.monotonic()
+                self._last_used[connection] = self._clock.elapsed()
                 if self._borrowers:  # These callers wait because they could not connect.
                     self._borrowers.pop(0).connection = connection
                 else:
