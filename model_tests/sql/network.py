@@ -125,12 +125,13 @@ class Network:
         self._cleanup = cleanup
         self._host_count = 0
 
-        self._center = self._new_host()
-        self._center.run("ip", "link add bridge up type bridge")
-        self._center.run("ip", f"address add {_SERVER_ADDRESS}/24 dev bridge")
+        self._server_host = self._new_host()
+        self._server_host.run("ip", "link add bridge up type bridge")
+        self._server_host.run("ip", f"address add {_SERVER_ADDRESS}/24 dev bridge")
 
-        with self._center.entered():
-            self.server = cleanup.enter_context(_SERVERS[engine]())
+        self.server = _SERVERS[engine]()
+        with self._server_host.entered():
+            cleanup.enter_context(self.server)
         self.url = self.server.admit()
         self.local_url = self.server.url("shop")
 
@@ -144,7 +145,7 @@ class Network:
         """Return a new host that is connected to the server."""
         host = self._new_host()
         cable = f"cable{self._host_count} up master bridge type veth peer eth0 netns {host.path}"
-        self._center.run("ip", f"link add {cable}")
+        self._server_host.run("ip", f"link add {cable}")
         host.run("ip", f"address add {host.address}/24 dev eth0")
         host.run("ip", "link set eth0 up")
         return host
@@ -154,16 +155,16 @@ class Network:
 
         The receiver drops them, so that the sender gets no error.
         """
-        self._center.run("nft", f"add element ip firewall unheard {{ {host.address} }}")
+        self._server_host.run("nft", f"add element ip firewall unheard {{ {host.address} }}")
         host.run("nft", f"add element ip firewall unheard {{ {_SERVER_ADDRESS} }}")
 
     def heal(self, host: Host) -> None:
-        self._center.run("nft", f"delete element ip firewall unheard {{ {host.address} }}")
+        self._server_host.run("nft", f"delete element ip firewall unheard {{ {host.address} }}")
         host.run("nft", f"delete element ip firewall unheard {{ {_SERVER_ADDRESS} }}")
 
     def crash_server(self) -> None:
         """Crash the server, and start it again."""
-        with self._center.entered():
+        with self._server_host.entered():
             self.server.restart_immediately()
 
     def sessions(self) -> list[str]:

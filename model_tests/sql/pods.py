@@ -29,7 +29,10 @@ def report(event: str, number: int) -> None:
 def job(number: int) -> None:
     """Fail for good, fail once, take long, or just succeed, as the last digit decides."""
     report("began", number)
-    fails_once = number % 10 == 5 and current().attempt == 1
+    run = current()
+    assert run is not None
+
+    fails_once = number % 10 == 5 and run.attempt == 1
     if fails_once or is_doomed(number):
         raise ValueError(f"task {number} fails on purpose")
 
