@@ -355,6 +355,7 @@ KINDS = frozenset(
         "console",
         "text",
         "ini",
+        "yaml",
         "tla",
         "protocol",
         "wal",
