@@ -31,6 +31,12 @@ def test_no_two_modules_have_the_same_name() -> None:
         assert [folder for folder in FOLDERS if (folder / f"{name}.tla").exists()] == [path.parent]
 
 
+def test_each_of_our_configurations_says_what_tlc_must_find() -> None:
+    """`lychgate check` does not insist on that, but a reader who runs plain TLC needs to know."""
+    sentence = re.compile(r"\\\* This (large )?model (holds|violates \w+)\.")
+    assert not [model.name for model in MODELS if not sentence.match(model.config)]
+
+
 @by_folder
 def test_a_folder_needs_only_itself_and_the_top(folder: Path) -> None:
     visible = {name for name, path in SPEC.paths().items() if path.parent in (folder, SPEC.root)}

@@ -80,3 +80,14 @@ def test_the_first_comment_describes_the_model(tmp_path: Path) -> None:
     [model] = Spec(tmp_path).models()
     assert (model.module, model.expect, model.is_large) == ("LogBroken", "ok", True)
     assert (model.about, model.unreached) == ("It is late.", frozenset("ABC"))
+
+
+@pytest.mark.parametrize(
+    ("comment", "about"),
+    [("", ""), ("\\* Two workers.\n", "Two workers."), ("(* Two workers. *)\n", "")],
+)
+def test_a_model_without_our_sentence_must_hold(tmp_path: Path, comment: str, about: str) -> None:
+    (tmp_path / "Log.tla").touch()
+    (tmp_path / "Log.cfg").write_text(f"{comment}INIT Init NEXT Next INVARIANT NoLoss")
+    [model] = Spec(tmp_path).models()
+    assert (model.expect, model.is_large, model.about) == ("ok", False, about)
