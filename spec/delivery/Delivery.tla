@@ -573,7 +573,7 @@ KillInWrite(s, t) ==
   /\ fs' = FsCloseAll(FsAppend(fs, "seg", <<Front[RecordFor(s, t)]>>), AllFds)
   /\ me' = NoMemory /\ Goto("down") /\ UNCHANGED <<flag, History>>
 
-HostCrash ==
+PowerCut ==
   /\ Spend("crashes")
   /\ fs' \in FsHostCrashes(fs)
   /\ flag' = "lost" /\ me' = NoMemory /\ Goto("down") /\ UNCHANGED History
@@ -623,7 +623,7 @@ Next ==
   \/ \E h \in Hurts : Foreign(h)
   \/ \E name \in Segments : DeleteSegment(name)
   \/ Kill
-  \/ HostCrash
+  \/ PowerCut
   \/ Done
 
 DeliverySystem == Init /\ [][Next]_vars

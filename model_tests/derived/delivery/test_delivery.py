@@ -183,7 +183,7 @@ class Delivery(SpecMachine):
         self.system.kill()
 
     @action
-    def host_crash(self, next_state: int) -> None:
+    def power_cut(self, next_state: int) -> None:
         """Cut the power. The dirty flag is never fsynced, so its last clean value comes back."""
         files = self._specified_files() | {LOCK: self.last_clean_flag}
         self.system.host.power_cut(files)
