@@ -3,7 +3,7 @@
 The tests treat the code blocks of a page as follows:
 * A `python` block runs as a program of its own. The blocks of one test share a directory.
 * A block that follows the words "Save this as `NAME`:" becomes a file of that directory, and a
-  `diff` block edits the file that was saved last.
+  `diff` block edits the one file there that has its old lines.
 * In a `console` block, each line that begins with `$` runs. The lines after it must appear in its
   output, in order. `...` matches any text, and a number matches any number.
 * A block that the tests cannot run follows the comment `<!-- not run by the tests: why -->`. A
@@ -139,7 +139,7 @@ def own_tmpdir(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.Mon
 @pytest.mark.parametrize("example", list(_examples()))
 def test_every_block_runs(example: list[Block], tmp_path: Path) -> None:
     """The examples in the pages work as shown (D2, D5, U1)."""
-    saved_file: Path | None = None
+    files = _copy_from_checkout(example[0].page, tmp_path) if example else set()
     for block in example:
         assert block.kind in KINDS, f"line {block.line} begins a block of an unknown kind"
         if not block.is_run:
@@ -147,9 +147,9 @@ def test_every_block_runs(example: list[Block], tmp_path: Path) -> None:
         if block.file_name is not None:
             saved_file = tmp_path / block.file_name
             saved_file.write_text(block.text, encoding="utf-8")
+            files.add(saved_file)
         if block.kind == "diff":
-            assert saved_file is not None, f"line {block.line} edits a file, but none was saved"
-            _apply_diff(block, saved_file)
+            _apply_diff(block, files)
         if block.kind == "python":
             _run_python(block, tmp_path)
         if block.kind == "console":
@@ -158,7 +158,17 @@ def test_every_block_runs(example: list[Block], tmp_path: Path) -> None:
                     _run_command(block, command, expected, tmp_path)
 
 
-def _apply_diff(block: Block, file: Path) -> None:
+def _copy_from_checkout(page: Path, directory: Path) -> set[Path]:
+    """Provide the files of the checkout that a page uses, and return those that it may edit."""
+    if page.name == "quickstart.md":
+        shutil.copytree(ROOT / "spec", directory / "spec")
+        return {directory / "spec" / "DeadLetter.tla"}
+    if page.name == "own-design.md":
+        shutil.copy(ROOT / "spec" / "FileSystem.tla", directory)
+    return set()
+
+
+def _apply_diff(block: Block, files: set[Path]) -> None:
     old = ""
     new = ""
     for line in block.text.splitlines(keepends=True):
@@ -167,8 +177,10 @@ def _apply_diff(block: Block, file: Path) -> None:
         if not line.startswith("-"):
             new += line[1:]
 
+    fitting = [file for file in files if file.read_text(encoding="utf-8").count(old) == 1]
+    assert len(fitting) == 1, f"line {block.line}: the diff fits {len(fitting)} files"
+    [file] = fitting
     text = file.read_text(encoding="utf-8")
-    assert text.count(old) == 1, f"line {block.line}: the diff does not fit {file.name}"
     file.write_text(text.replace(old, new), encoding="utf-8")
 
 
