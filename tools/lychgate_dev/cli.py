@@ -33,7 +33,7 @@ DEV = Program(
             ),
         },
         "generate pages": {
-            "site": Subcommand("site.command", "build a searchable web site from the pages"),
+            "site": Subcommand("site.command", "build a searchable web site (1 to 3 minutes)"),
             "chapters": Subcommand(
                 "chapters.command", "write the chapters of docs/explanation/how-it-works"
             ),

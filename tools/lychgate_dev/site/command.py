@@ -40,7 +40,7 @@ def run(args: argparse.Namespace) -> int:
     target: Path = args.directory
     _prepare(target)
 
-    print("building the site with Sphinx", file=sys.stderr, flush=True)
+    print("building the site with Sphinx (1 to 3 minutes)", file=sys.stderr, flush=True)
     problems = _run_sphinx(target) + broken(target)
     pages = len(list(target.rglob("*.html")))
 
