@@ -174,7 +174,7 @@ def test_a_missing_repair_shows_the_half_line_and_the_record_that_has_joined_it(
     assert file.disk == ((file.cache, True),)
 
 
-def test_every_operator_that_a_chapter_shows_is_explained() -> None:
+def test_every_operator_in_the_steps_of_a_chapter_is_explained() -> None:
     defined = sources.definitions(MODULE_PATH, excerpts.source(MODULE_PATH))
     shown = {name for chapter in chapters() for name in traces.names_in_actions(chapter)}
     assert shown & defined.keys() == {operator.partition("(")[0] for operator in operators()}

@@ -88,6 +88,8 @@ def test_the_site_builds_without_a_warning_and_works(tmp_path: Path, tab: Page) 
         check_the_search(site, unwatched)
     check_the_links_to_the_puzzle(site, tab)
     check_the_table_of_guarantees(site, tab)
+    for chapter in chapters()[:5]:  # The last chapter begins with two counterexamples instead.
+        check_that_a_switch_is_in_view_at_once(chapter, site, tab)
     for chapter in chapters():
         check_that_no_line_of_code_wraps(chapter, site, tab)
         check_that_each_step_fits_a_projector(chapter, site, tab)
@@ -145,6 +147,18 @@ def check_that_pages_fit_the_screen(width: int, scheme: str, site: Path, tab: Pa
     assert (sum(map(int, re.findall(r"\d+", paper))) < 200) == (scheme == "dark")
 
 
+def check_that_a_switch_is_in_view_at_once(chapter: Chapter, site: Path, tab: Page) -> None:
+    """A reader need neither scroll nor click, and the buttons say which steps have a switch."""
+    for width in 1280, 390:
+        resize(tab, width, 720)
+        visit(tab, site / f"docs/explanation/how-it-works/{chapter.name}.html", f"?{width}")
+        box = tab.locator(".current > .switch > label").bounding_box()
+        assert box and box["y"] + box["height"] <= 720, (chapter.name, width)
+    buttons = tab.locator(f'.stepper[aria-label="{chapter.title}"] > .steps button')
+    is_marked = [label.endswith("switch") for label in buttons.all_inner_texts()]
+    assert is_marked == [bool(step.switch) for step in chapter.steps]
+
+
 def check_that_no_line_of_code_wraps(chapter: Chapter, site: Path, tab: Page) -> None:
     """On a laptop, each line of each step's excerpts is one line high."""
     resize(tab, 1280, 800)
@@ -159,6 +173,7 @@ def check_that_each_step_fits_a_projector(chapter: Chapter, site: Path, tab: Pag
     resize(tab, 1280, 720)
     visit(tab, site / f"docs/explanation/how-it-works/{chapter.name}.html", "?projector")
     stepper = f"""document.querySelector('.stepper[aria-label="{chapter.title}"]')"""
+    tab.evaluate(f"{stepper}.querySelector('.steps button').click()")
     for step in chapter.steps:
         assert tab.evaluate(f"{stepper}.offsetHeight") <= 720, step.name
         if step.switch:
@@ -175,6 +190,7 @@ def check_each_switch(chapter: Chapter, site: Path, tab: Page) -> None:
     panel = f"{stepper}.querySelector(':scope > .panels > .current')"
     shown = f"[...{panel}.querySelectorAll('svg.files')].filter((it) => it.checkVisibility())"
     picture = f"{shown}.map((it) => it.ariaLabel).join()"
+    tab.evaluate(f"{stepper}.querySelector('.steps button').click()")
     for step in chapter.steps:
         correct = tab.evaluate(f"{panel}.innerText")
         assert step.sentence.replace("`", "") in correct and f"{step.name}(" in correct

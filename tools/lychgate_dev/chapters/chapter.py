@@ -109,8 +109,9 @@ class Chapter:
     name: str
     title: str
     before: str
-    """The Markdown before the steps. `after` follows them."""
+    """The Markdown before the steps. If it is long, the page opens without a switch in view."""
     after: str
+    """The Markdown that follows the steps."""
     files: Sequence[str]
     """The prefixes of the names of the files that the pictures show."""
     steps: Sequence[ChapterStep]

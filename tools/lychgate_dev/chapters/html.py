@@ -20,8 +20,8 @@ STYLE = Path(__file__).with_name("switch.css").read_text(encoding="utf-8")
 def steps(chapter: Chapter) -> str:
     """Return the HTML in which a reader steps through a chapter's example run."""
     names = {index: step.switch for index, step in enumerate(chapter.steps) if step.switch}
-    extra = {index: _switch(switches()[name]) for index, name in names.items()}
-    return draw.stepper(traces.story(chapter), extra)
+    shown = {index: _switch(switches()[name]) for index, name in names.items()}
+    return draw.stepper(traces.story(chapter), shown)
 
 
 def counterexample(model: str) -> str:

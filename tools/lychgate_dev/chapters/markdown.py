@@ -55,7 +55,7 @@ def page(chapter: Chapter, steps: str, counterexamples: Mapping[str, str]) -> st
 
 
 def _operators(chapter: Chapter) -> str:
-    """Return a section that explains each operator in the TLA+ that the chapter shows."""
+    """Return a section that explains each operator that the steps of the chapter use."""
     used = traces.names_in_actions(chapter)
     rows = []
     for signature, meaning in operators().items():
@@ -70,7 +70,7 @@ def _steps(chapter: Chapter, pictures: dict[str, str]) -> Iterator[str]:
     steps = traces.story(chapter).steps
     known: set[tuple[str, int]] = set()
     for number, (step, written) in enumerate(zip(steps, chapter.steps, strict=True), 1):
-        yield f"### {number}. {_name(step)}"
+        yield f"## {number}. {_name(step)}"
         yield step.sentence
         yield _picture(step, f"{chapter.name}-{number}", pictures)
 

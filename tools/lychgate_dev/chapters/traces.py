@@ -112,15 +112,8 @@ def counterexample(model: str) -> Trace:
 
 
 def names_in_actions(chapter: Chapter) -> set[str]:
-    """Return the names that occur in the bodies of the TLA+ actions which a chapter shows."""
-    shown = [story(chapter), *map(broken_story, chapter.switches)]
-    shown += map(counterexample, chapter.counterexamples)
-
-    code: set[Excerpt] = set()
-    for trace in shown:
-        for step in trace.steps:
-            if step.is_shown:
-                code.update(step.excerpts)
+    """Return the names that occur in the bodies of the TLA+ actions of a chapter's own steps."""
+    code = {excerpt for step in story(chapter).steps for excerpt in step.excerpts}
 
     names: set[str] = set()
     for excerpt in code:
