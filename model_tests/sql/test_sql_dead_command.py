@@ -1,4 +1,4 @@
-"""Run `lychgate dead` on every database. tools/test_dead_command.py tests more, on SQLite (Q7)."""
+"""Run `lychgate dead` on every database (Q7). `test_dead_command.py` tests more, on SQLite."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from lychgate import Sql, Undecodable
 from lychgate_tools.cli import main
 from model_tests.harness.database import do
 from model_tests.sql.conftest import MakeSql
-from model_tests.tools.dead_stores import job
+from model_tests.tools.operate.dead_stores import job
 
 
 def test_every_action(make: MakeSql, url: str, capsys: pytest.CaptureFixture[str]) -> None:

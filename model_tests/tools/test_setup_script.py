@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 
 from lychgate_dev.cli import DEV
-from model_tests.engine import delivery_damage
+from model_tests.engine.delivery import delivery_damage
 from model_tests.harness.paths import ROOT
 
 pytestmark = pytest.mark.slow

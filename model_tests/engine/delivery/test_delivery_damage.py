@@ -8,7 +8,7 @@ import pytest
 
 from lychgate.delivery.errors import DeliveryLimits
 from lychgate.delivery.limits import Capacity
-from model_tests.engine.delivery_damage import CHECKS, LIMITS, FoundItems, made, opened
+from model_tests.engine.delivery.delivery_damage import CHECKS, LIMITS, FoundItems, made, opened
 
 
 @pytest.mark.parametrize("check", CHECKS, ids=lambda check: check.__name__)

@@ -19,7 +19,7 @@ from lychgate_tools.tlc import toolchain
 from lychgate_tools.tlc.runner import Runner, TlcRun, TlcTask
 from lychgate_tools.ui import ExitCode
 from model_tests.harness.paths import ROOT
-from model_tests.tools import tiny
+from model_tests.tools.tlc import tiny
 
 
 def _lychgate(capsys: pytest.CaptureFixture[str], *words: str) -> tuple[int, str, str]:

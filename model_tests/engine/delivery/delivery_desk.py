@@ -8,7 +8,7 @@ from lychgate.delivery.results import Claim, Enqueued
 from lychgate_conformance.powercut.state import crash_state_of
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.machine import Machine
-from model_tests.engine.delivery_damage import LIMITS, open_queue
+from model_tests.engine.delivery.delivery_damage import LIMITS, open_queue
 
 
 class Desk:

@@ -27,7 +27,7 @@ from lychgate_conformance.powercut.state import (
     cached_state,
     crash_state_of,
 )
-from model_tests.conformance.brute_force import brute
+from model_tests.conformance.crash.brute_force import brute
 from model_tests.harness.profiles import scaled
 
 # --- Random programs -----------------------------------------------------------------------------

@@ -22,7 +22,7 @@ import pytest
 from lychgate import Sql
 from lychgate.sql.options import driver_of
 from lychgate.sql.schema import apply
-from model_tests.tools.shop import STORE, Shop, command_of, order, order_in_time, serve
+from model_tests.tools.operate.shop import STORE, Shop, command_of, order, order_in_time, serve
 
 ORDERS = int(os.environ.get("LYCHGATE_ORDERS", "60"))
 EVENTS = max(12, ORDERS // 15)

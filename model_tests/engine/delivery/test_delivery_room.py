@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from lychgate.delivery import DeliveryLimits, Result
 from lychgate.delivery.format import U32_MAX
 from lychgate.delivery.limits import Capacity
-from model_tests.engine.delivery_desk import Desk
+from model_tests.engine.delivery.delivery_desk import Desk
 
 capacities = st.builds(
     Capacity, st.integers(1, 8), st.integers(1, 150), st.integers(50, 600), st.integers(1, 5)

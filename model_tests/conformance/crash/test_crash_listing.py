@@ -16,7 +16,7 @@ from lychgate_conformance.powercut.paths import dirty_units
 from lychgate_conformance.powercut.replay import Cut, Replayer
 from lychgate_conformance.powercut.state import CrashState, cached_state, crash_state_of
 from lychgate_conformance.powercut.timeline import MissingSync, Timeline
-from model_tests.conformance.brute_force import brute
+from model_tests.conformance.crash.brute_force import brute
 from model_tests.harness.profiles import scaled
 
 UNTORN = replace(PORTABLE, name="untorn", torn_prefixes=False)

@@ -20,7 +20,7 @@ import pytest
 
 from lychgate.sql.options import driver_of
 from lychgate.sql.schema import apply
-from model_tests.tools.shop import FILES, PATIENCE_S, Shop, command_of, order_in_time, serve
+from model_tests.tools.operate.shop import FILES, PATIENCE_S, Shop, command_of, order_in_time, serve
 
 
 @pytest.fixture

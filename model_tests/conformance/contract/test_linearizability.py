@@ -7,7 +7,7 @@ import pytest
 from lychgate_conformance.contract.linearizability import (
     Effect,
 )
-from model_tests.conformance.written_history import FAILED, History
+from model_tests.conformance.contract.written_history import FAILED, History
 
 
 @pytest.mark.parametrize(

@@ -10,8 +10,8 @@ import pytest
 
 from lychgate import Disk
 from lychgate_tools.cli import main
-from model_tests.tools import dead_stores
-from model_tests.tools.dead_stores import backend, job, make
+from model_tests.tools.operate import dead_stores
+from model_tests.tools.operate.dead_stores import backend, job, make
 
 
 @pytest.mark.parametrize("kind", dead_stores.KINDS)

@@ -13,7 +13,7 @@ import pytest
 from lychgate import Disk
 from lychgate_tools.cli import main
 from lychgate_tools.operate.inspect import explain
-from model_tests.engine.delivery_damage import COMPACTED, MANY, SEGMENT, WIDE, made
+from model_tests.engine.delivery.delivery_damage import COMPACTED, MANY, SEGMENT, WIDE, made
 
 SCRIPT = [*MANY, "quarantine"]
 

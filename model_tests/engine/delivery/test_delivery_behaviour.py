@@ -14,8 +14,8 @@ from lychgate_conformance.powercut.state import cached_state, crash_state_of
 from lychgate_tools.simulator.faults import SimulatedFault
 from lychgate_tools.simulator.fs import SimFs
 from lychgate_tools.simulator.machine import Machine
-from model_tests.engine.delivery_damage import COMPACTED, PATH, WIDE, made, open_queue
-from model_tests.engine.delivery_desk import Desk
+from model_tests.engine.delivery.delivery_damage import COMPACTED, PATH, WIDE, made, open_queue
+from model_tests.engine.delivery.delivery_desk import Desk
 
 
 def test_one_life() -> None:

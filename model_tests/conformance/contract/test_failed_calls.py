@@ -10,7 +10,7 @@ from lychgate_conformance import Options, Report, Target, run
 from lychgate_conformance.contract.linearizability import CheckGivenUp, Effect, judge
 from lychgate_conformance.report.text import as_text
 from lychgate_selftest.stores.log_queue import LogQueue
-from model_tests.conformance.written_history import FAILED, History
+from model_tests.conformance.contract.written_history import FAILED, History
 from model_tests.harness.needs import needs_injector
 
 
