@@ -22,8 +22,6 @@ To read the code, follow a task from the top down:
     core/        holds the five protocols on which `disk/` is built
     sql/         is the backend on SQLite, PostgreSQL or MariaDB
     delivery/    is a queue of its own, which leases items to consumers
-
-An id such as (D17) after a sentence names a requirement in docs/maintainers/requirements.md.
 """
 
 from lychgate.backend import Backend, ClaimLost, Depth, PendingTask

@@ -1,7 +1,7 @@
 """The queue reads the time through this port, and gets random numbers and its process id from it.
 
 Due times outlive a process, so they are times of the wall clock. Every wait inside a process uses
-the monotonic clock, so that an operator who sets the wall clock back makes no wait longer (U11).
+the monotonic clock, so that an operator who sets the wall clock back makes no wait longer.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 After a failure, a caller needs to know `definite`. If it is True, the call has had no effect, and
 may be repeated as it is. If it is False, the change may have happened, so a caller that repeats the
-call must allow for a duplicate (D17, D19).
+call must allow for a duplicate.
 """
 
 from __future__ import annotations

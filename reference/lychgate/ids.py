@@ -1,4 +1,4 @@
-"""Makes task ids that never repeat (W4). An id has two parts:
+"""Makes task ids that never repeat. An id has two parts:
 
     {microseconds, 20 digits}-{16 hex digits}
 

@@ -1,4 +1,4 @@
-"""`Nil` is the backend that stores nothing. Tasks run, and are lost when the process ends (D4).
+"""`Nil` is the backend that stores nothing. Tasks run, and are lost when the process ends.
 
 It accepts any options, so that a configuration can switch to it without further changes.
 """

@@ -1,4 +1,4 @@
-"""Decides when a backend looks for dead tasks whose retention period is over (D35).
+"""Decides when a backend looks for dead tasks whose retention period is over.
 
 Such a look is a *sweep*. A dead task is kept for at least `dead_tasks_retention_period`, and the
 first sweep after that drops it. A sweep reads every dead task, and may copy the file. So the next

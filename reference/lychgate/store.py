@@ -161,7 +161,7 @@ class SupportsStore(Protocol):
 
 @runtime_checkable
 class TransactionalStore(Protocol):
-    """Stores tasks in a transaction of the application, which uses the same database (Q12)."""
+    """Stores tasks in a transaction of the application, which uses the same database."""
 
     def put_within(self, transaction: Any, task: NewTask) -> Receipt:
         """Store a task through the application's connection or cursor, and commit nothing."""

@@ -129,7 +129,7 @@ class LogQueue(DurableCalls):
     # --- the methods --------------------------------------------------------------------------
 
     def sound(self) -> None:
-        """Reject every call after a failed write, because the disk's content is unknown (L11)."""
+        """Reject every call after a failed write, because the disk's content is unknown."""
         if self.poisoned:
             raise QueueError("poisoned", "a write failed; open the queue again")
 

@@ -1,4 +1,4 @@
-"""Under asyncio, calls that block run in threads of the engine's own (U18).
+"""Under asyncio, calls that block run in threads of the engine's own.
 
 An application may fill the threads of `asyncio.to_thread` with work of its own. A heartbeat, an
 fsync or a claim must not wait for that work, so the engine has a separate pool. The only code of

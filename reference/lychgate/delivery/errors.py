@@ -1,4 +1,4 @@
-"""Names the results and the errors of the delivery queue (L15).
+"""Names the results and the errors of the delivery queue.
 
 An outcome that a caller must expect in normal use is returned as a `Result`. If the queue cannot be
 used as it is, the call raises an error, whose attribute `result` also gives a name.
@@ -17,13 +17,13 @@ class Result(Enum):
 
     OK = "OK"
     EMPTY = "EMPTY"  # No item can be claimed now.
-    # With the next three, `enqueue` has stored nothing and has used no number (L6, L9).
+    # With the next three, `enqueue` has stored nothing and has used no number.
     FULL = "FULL"  # There will be room when enough items have been acknowledged.
     TOO_LARGE = "TOO_LARGE"  # Not even an empty queue with these limits would take the payload.
     QUARANTINE_FULL = "QUARANTINE_FULL"  # The quarantined items alone leave no room for it.
     NOT_FOUND = "NOT_FOUND"  # No item has ever had this number.
     NOT_CLAIMED = "NOT_CLAIMED"  # The item is waiting, so claim it first.
-    ALREADY_DONE = "ALREADY_DONE"  # The item was acknowledged or quarantined before (L8).
+    ALREADY_DONE = "ALREADY_DONE"  # The item was acknowledged or quarantined before.
     CLAIM_LOST = "CLAIM_LOST"  # The receipt is that of an earlier claim.
     # The following names belong to errors, and no call returns them.
     CORRUPT = "CORRUPT"

@@ -2,7 +2,7 @@
 
 The DurableDeliveryQueue of IoTSharp has the same file names, and another format. We write the
 manifest, then the marker, and only then a segment, and both small files appear atomically. So no
-crash of ours, and no instance that runs meanwhile, leaves what this file rejects (F3).
+crash of ours, and no instance that runs meanwhile, leaves what this file rejects.
 """
 
 from __future__ import annotations

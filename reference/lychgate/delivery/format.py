@@ -192,7 +192,7 @@ def records(data: bytes, generation: int, segment: int) -> Iterator[Record | Bad
 def later(data: bytes, after: int, generation: int, segment: int) -> int | None:
     """Return the offset of a valid record after the invalid bytes at `after`, or None.
 
-    A crash damages only the last record, so such a record proves other damage (L4).
+    A crash damages only the last record, so such a record proves other damage.
     """
     at = data.find(MAGIC, after + 1)
     while at >= 0:

@@ -1,7 +1,7 @@
 """Computes the room in the log, and the ends of leases (DeliverySpace.tla, DeliverySpec.tla).
 
 A record is never split, so one that does not fit begins the next segment ("next fit"). The queue
-admits an item only if it survives the worst case (L9): if every item were quarantined with the
+admits an item only if it survives the worst case: if every item were quarantined with the
 longest reason and the log were compacted, one more record that changes an item must still fit.
 That is enough, because next fit never needs more segments for smaller or fewer records.
 
@@ -33,7 +33,7 @@ SPAN_MS_MAX = 100 * 366 * 24 * 3600 * 1000
 
 @dataclass(frozen=True, slots=True)
 class Capacity:
-    """The limits of a queue (L6). Sizes are in bytes."""
+    """The limits of a queue. Sizes are in bytes."""
 
     max_items: int = 10_000
     max_payload_bytes: int = 64 * 1024
@@ -58,7 +58,7 @@ class Capacity:
 
     @property
     def max_reason_bytes(self) -> int:
-        """Return the size of the longest reason for a quarantine (L8)."""
+        """Return the size of the longest reason for a quarantine."""
         return min(REASON_BYTES_MAX, self.max_payload_bytes)
 
     @property
@@ -68,7 +68,7 @@ class Capacity:
 
     @property
     def max_disk_bytes(self) -> int:
-        """Return the most bytes that the log can take on the disk, without the manifests (L12)."""
+        """Return the most bytes that the log can take on the disk, without the manifests."""
         return 2 * self.max_segments * self.segment_bytes
 
 
@@ -119,7 +119,7 @@ def worst_size(limits: Capacity, payload: int, reason: int, quarantined: bool) -
 
 
 def admits(limits: Capacity, worst: Fill) -> bool:
-    """Return True if the worst case leaves room for any one record that changes an item (L9)."""
+    """Return True if the worst case leaves room for any one record that changes an item."""
     return fits(limits, worst) and fits(limits, put(limits, worst, limits.max_control_bytes))
 
 

@@ -1,12 +1,12 @@
-"""Reads and checks a directory, and repairs what a crash or an error has left (L4, L10).
+"""Reads and checks a directory, and repairs what a crash or an error has left.
 
 We read and check everything before we change anything. A crash can explain only a torn record at
 the very end of the log. Any other invalid or missing part is reported as corruption, with its file
-and offset, and is never taken for an empty queue (L16).
+and offset, and is never taken for an empty queue.
 
 If the queue was closed cleanly, its files stay as they are. Otherwise we copy all items into new
-files, because after a failed fsync the page cache may show what the disk lacks (W9), and after a
-power cut old bytes may lie beyond the end of a file (D29).
+files, because after a failed fsync the page cache may show what the disk lacks, and after a
+power cut old bytes may lie beyond the end of a file.
 """
 
 from __future__ import annotations
@@ -208,6 +208,6 @@ def repair(found: Found, limits: Capacity, trusted: bool, stats: Stats) -> None:
 
 
 def _is_within_limits(log: Log, limits: Capacity) -> bool:
-    """Return True if the log is within the limits, which may differ from the last ones (L12)."""
+    """Return True if the log is within the limits, which may differ from the last ones."""
     sizes = [segment.size for segment in log.segments]
     return len(sizes) <= limits.max_segments and max(sizes, default=0) <= limits.segment_bytes

@@ -1,6 +1,6 @@
 """Defines the results of the delivery queue, and the rules that decide them. It does no I/O.
 
-An item is enqueued, claimed with a lease, and then acked, retried or quarantined (L1).
+An item is enqueued, claimed with a lease, and then acked, retried or quarantined.
 """
 
 from __future__ import annotations
@@ -71,7 +71,7 @@ class ItemView:
 def verdict(item: LiveItem | None, sequence: int, high: int, receipt: int | None) -> Result:
     """Return OK if a consumer may acknowledge, retry or quarantine an item, or else the reason.
 
-    A consumer that passes no receipt may do so even after the item was claimed again (L5).
+    A consumer that passes no receipt may do so even after the item was claimed again.
     """
     if item is None:  # Every number up to `high` was used, so such an item was acknowledged.
         return Result.ALREADY_DONE if 0 < sequence <= high else Result.NOT_FOUND
@@ -83,7 +83,7 @@ def verdict(item: LiveItem | None, sequence: int, high: int, receipt: int | None
 
 
 def cut_reason(reason: str | bytes, size: int) -> bytes:
-    """Return at most `size` bytes of a reason, and never cut inside a character (L8)."""
+    """Return at most `size` bytes of a reason, and never cut inside a character."""
     if isinstance(reason, bytes):
         return reason[:size]
     if not isinstance(reason, str):

@@ -2,7 +2,7 @@
 
 Recovery and the running queue both change the index through `apply`, so a recovery finds exactly
 the state that the last instance had. `apply` replaces an item by a new object, because other
-threads may be looking at the old one (L16).
+threads may be looking at the old one.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 The threads of one process take turns before they try the lock file, so that they do not poll for it
 against each other, and so that their adds share an fsync. A reader has the turn and the lock only
-while it opens the file (D36).
+while it opens the file.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ class DeadTasks:
         self._letters = DeadLetters(fs, live_path, lock_path)
         self._expects_file = True  # This is false in a new store, and after a loss was reported.
         self.writers = GroupCommit[bytes](threads, self._add, lock.WAIT_SECONDS)
-        """`writers.submit(lines)` appends sealed lines, which are durable on return (D10, D17)."""
+        """`writers.submit(lines)` appends sealed lines, which are durable on return."""
 
     def prepare(self) -> None:
         """Create the file if it is missing, and reject one that another program has written.
@@ -75,13 +75,13 @@ class DeadTasks:
             self._expects_file = True  # It has just been created.
 
     def remove(self, ids: frozenset[bytes]) -> int:
-        """Drop all lines of these stored ids, and return how many of the ids had one (D12, D26)."""
+        """Drop all lines of these stored ids, and return how many of the ids had one."""
         wanted = IdFilter(ids)
         self._drop(wanted.matches)
         return len(wanted.found)
 
     def _drop(self, is_chosen: Callable[[bytes], bool]) -> int:
-        """Drop the valid lines that are chosen, and return their number (D18, D19)."""
+        """Drop the valid lines that are chosen, and return their number."""
         remove = partial(self._letters.remove, is_chosen)
         removal = self._alone("remove_dead_tasks", remove, definite=False)
         self._stats.count("dead_lines_dropped", removal.damaged)
@@ -112,7 +112,7 @@ class DeadTasks:
         return oldest_kept
 
     def page(self, codec: Codec, limit: int | None, offset: int) -> list[DeadTask]:
-        """Return up to `limit` records in the file's order, after the first `offset` (D8, D16)."""
+        """Return up to `limit` records in the file's order, after the first `offset`."""
         found: list[DeadTask] = []
         with self._reading("list_dead_tasks") as snapshot:
             for body in map(body_of, self._valid_lines(snapshot)):
@@ -130,7 +130,7 @@ class DeadTasks:
         return found
 
     def find(self, codec: Codec, stored_id: bytes) -> DeadTask | None:
-        """Return the newest valid record of an id (D26)."""
+        """Return the newest valid record of an id."""
         with self._reading("find_dead_task") as snapshot:
             if snapshot is None:
                 return None

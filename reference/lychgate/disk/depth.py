@@ -1,4 +1,4 @@
-"""Counts the tasks of all processes. It reads their logs while they are in use (U17)."""
+"""Counts the tasks of all processes. It reads their logs while they are in use."""
 
 from __future__ import annotations
 

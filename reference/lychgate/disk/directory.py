@@ -1,4 +1,4 @@
-"""Creates the directory of a store so that it survives a power cut (D22)."""
+"""Creates the directory of a store so that it survives a power cut."""
 
 from __future__ import annotations
 

@@ -11,7 +11,7 @@ _NO_ROOM = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 
 
 class Reporting:
-    """Turns an `OSError` in its `with` block into a `StorageError` (F2).
+    """Turns an `OSError` in its `with` block into a `StorageError`.
 
     `action` and `path` are for the message. `definite` says that a block which fails has certainly
     changed nothing. If there was no room, `needs` returns the free bytes that the next try needs.

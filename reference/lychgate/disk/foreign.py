@@ -1,4 +1,4 @@
-"""Recognises files that have names like ours, and that another program or version has written (F3).
+"""Recognises files that have names like ours, and that another program or version has written.
 
 Rage uses our directory, our prefix and our checksums, with other contents. It also adopts every
 file whose name begins like a log. So we reject a directory of Rage, and that of a delivery queue.

@@ -1,4 +1,4 @@
-"""Encodes and parses the lines of the write-ahead log and of the dead-letter file (W1, D30).
+"""Encodes and parses the lines of the write-ahead log and of the dead-letter file.
 
 The body of a WAL line is `add:{id}:{publish_at or 0}:{payload}` or `rem:{id}`. An id may be any
 text, so its `%`, `:` and control characters are percent-encoded, and lone surrogates pass through.
@@ -70,7 +70,7 @@ def _payload(codec: Codec, value: object) -> bytes:
 
 
 def decode_payload(codec: Codec, payload: bytes) -> object:
-    """Return the value of a WAL payload, or an `Undecodable` if this codec cannot read it (W7)."""
+    """Return the value of a WAL payload, or an `Undecodable` if this codec cannot read it."""
     if not payload.startswith(b"="):
         return decode_value(codec, JSON.name, payload)
 
@@ -167,7 +167,7 @@ def dead_line(codec: Codec, dead: DeadTask) -> bytes:
 
 
 def _context_fields(codec: Codec, context: object) -> bytes:
-    name, data = encode_value(codec, context)  # An `Undecodable` keeps its bytes (U6).
+    name, data = encode_value(codec, context)  # An `Undecodable` keeps its bytes.
     if name == JSON.name and not isinstance(context, Undecodable):
         return _CONTEXT_LAST + data
     return b',"codec":%b,"data":"%b"' % (json_text(name).encode("ascii"), b64encode(data))

@@ -1,4 +1,4 @@
-"""Threads that wait at the same time share one write and one fsync (D41).
+"""Threads that wait at the same time share one write and one fsync.
 
 While one batch is being written, the next one collects the items of all callers that arrive. The
 first of these callers is the *leader* of that batch: it waits for its turn and writes. The others
@@ -44,10 +44,10 @@ class Batch(Generic[T]):
 
 
 class GroupCommit(Generic[T]):
-    """Gives the threads of one process their turns at one store (D15).
+    """Gives the threads of one process their turns at one store.
 
     `write` stores a list of items, or raises a `LychgateError`. A caller that has waited
-    `wait_seconds` for its turn gets `DeadTasksLockTimeout`; with -1 it waits for ever (D14).
+    `wait_seconds` for its turn gets `DeadTasksLockTimeout`; with -1 it waits for ever.
     """
 
     def __init__(

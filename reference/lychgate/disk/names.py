@@ -1,4 +1,4 @@
-"""Names the files of a store, in a directory that several backends may share (D6, D7).
+"""Names the files of a store, in a directory that several backends may share.
 
     {prefix}dead_tasks-{VERSION}        the dead-letter file
     {prefix}dead_tasks-{VERSION}.tmp    the temporary file of a compaction

@@ -1,6 +1,6 @@
 """Decides when the log of `core/wal.py` is fsynced, and when the logs of others are adopted.
 
-A task stays in the log of the process that added it, until that process removes it or ends (U10).
+A task stays in the log of the process that added it, until that process removes it or ends.
 The log is then an orphan, which the next process adopts that asks for its tasks.
 """
 
@@ -50,7 +50,7 @@ class Timer:
         self.due_at = math.inf
 
     def is_due(self, now: float) -> bool:
-        """Return True if the period is over, or may be because the clock was set back (U11)."""
+        """Return True if the period is over, or may be because the clock was set back."""
         if self.due_at == math.inf:
             return False
         began = self.due_at - self._period
@@ -84,7 +84,7 @@ class Tasks:
         self.is_closed = False
 
     def pending(self) -> list[bytes]:
-        """Adopt all orphans, and return the lines of all waiting tasks (W2, W7)."""
+        """Adopt all orphans, and return the lines of all waiting tasks."""
 
         def collect() -> list[bytes]:
             self._adopt_orphans()
@@ -98,7 +98,7 @@ class Tasks:
         return self.writers.alone(collect)
 
     def newly_adopted(self) -> list[bytes]:
-        """Adopt all orphans, and return the lines that were adopted since the last call (W15).
+        """Adopt all orphans, and return the lines that were adopted since the last call.
 
         This includes those that `pending` or a failed call has adopted, unless they have changed.
         An orphan that cannot be adopted is an error only when we have no new task to return.
@@ -119,7 +119,7 @@ class Tasks:
         return self.writers.alone(collect)
 
     def tick(self, now: float) -> float:
-        """Fsync the log if that is due at `now`. Return when to call again, or infinity (D1)."""
+        """Fsync the log if that is due at `now`. Return when to call again, or infinity."""
         self.writers.alone(lambda: self._sync_if_due(now))
         return self._fsync_timer.due_at
 
@@ -150,10 +150,10 @@ class Tasks:
             raise ClosedError("this backend was closed; open a new one")
 
     def _write(self, changes: list[Change]) -> None:
-        """Add and remove tasks. The kernel has the lines when this returns (W8)."""
+        """Add and remove tasks. The kernel has the lines when this returns."""
         self._check_open()
 
-        # The removal of an unknown task needs no line (W10).
+        # The removal of an unknown task needs no line, because our log has none that adds it.
         added = {change.key for change in changes if change.is_addition}
         lines = []
         for change in changes:
@@ -185,7 +185,7 @@ class Tasks:
                 self._fsync_timer.start(self._fs.now())  # A tick also drops what was half written.
 
     def _sync_if_due(self, now: float) -> None:
-        """Fsync once `fsync_frequency` seconds have passed since the first unsynced change (W3)."""
+        """Fsync once `fsync_frequency` seconds have passed since the first unsynced change."""
         if self._fsync_timer.is_due(now):
             self._sync()
 
@@ -199,7 +199,7 @@ class Tasks:
                     self._stats.count("wal_fsyncs_failed")
                     raise
                 self._stats.count("wal_files_displaced")
-                self._wal.sync()  # This writes the tasks from memory to a new file (D37).
+                self._wal.sync()  # This writes the tasks from memory to a new file.
         self._fsync_timer.stop()
 
     def _size(self, new_lines: Iterable[bytes] = ()) -> int:
@@ -254,7 +254,7 @@ class Tasks:
                 raise
 
     def _may_adopt(self, path: str) -> bool:
-        """Return False if a log is gone, or is foreign: adoption would delete it (F3)."""
+        """Return False if a log is gone, or is foreign: adoption would delete it."""
         try:
             with closing(self._fs, self._fs.open(path, OpenMode.READ)) as fd:
                 return not self._is_foreign(path, fd)

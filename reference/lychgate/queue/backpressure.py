@@ -1,4 +1,4 @@
-"""Makes producers wait from the high-water mark on, until the low one is reached (U5).
+"""Makes producers wait from the high-water mark on, until the low one is reached.
 
 Counting the tasks in the store takes time, so a producer counts once a second, and adds its own
 tasks in between. Several producers can therefore pass the mark by what they add in one second,

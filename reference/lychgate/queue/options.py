@@ -1,4 +1,4 @@
-"""Keeps the options of `enqueue` apart from the arguments of the task (U14).
+"""Keeps the options of `enqueue` apart from the arguments of the task.
 
 queue.enqueue(remind, "ada")                             # mypy checks the arguments.
 queue.options(delay=60).enqueue(remind, "ada", delay=3)  # The second `delay` is the task's own.

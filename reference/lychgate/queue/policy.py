@@ -1,4 +1,4 @@
-"""Decides when a task is due, when it is retried or given up, and when producers wait (U1, U2, U5).
+"""Decides when a task is due, when it is retried or given up, and when producers wait.
 
 These functions read no clock and draw no random numbers. `attempt` counts runs from 1, so it is 1
 when the first run has failed.
@@ -26,7 +26,7 @@ Interval = float | timedelta | None | Callable[[int], float | timedelta | None]
 
 
 def backoff(attempt: int, draw: int) -> int:
-    """Return the seconds from a failed attempt to the next one. The formula is Rage's (U2)."""
+    """Return the seconds from a failed attempt to the next one. The formula is Rage's."""
     return attempt**4 + 10 + draw * attempt
 
 
@@ -94,7 +94,7 @@ def _seconds(delay: object) -> float | None:
 def publish_time(
     now: float, delay: float | timedelta | None, delay_until: float | datetime | None
 ) -> float | None:
-    """Return when a new task is due, or None if it is due at once (U1). Raises Refused.
+    """Return when a new task is due, or None if it is due at once. Raises Refused.
 
     A time that is not in the future also gives None.
     """

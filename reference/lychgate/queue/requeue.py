@@ -1,4 +1,4 @@
-"""Enqueues dead tasks again (U4, U8)."""
+"""Enqueues dead tasks again."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def retry_all(
 
     while dead_ids:
         # On disk, each batch copies the dead tasks that remain. If each batch is half of them, all
-        # copies together are only as large as the file (D40).
+        # copies together are only as large as the file.
         size = max(_BATCH_MIN, len(dead_ids) // 2)
         batch = []
         for dead_id in dead_ids[:size]:

@@ -25,7 +25,7 @@ def stopping_on_signals(stop: Callable[[], None], forwarded: Collection[int]) ->
     """Call `stop` at each SIGTERM and the first SIGINT. A second SIGINT is left to the program.
 
     SIGTERM may come twice, because `timeout` sends it to the process and to its group. The
-    program's handler also gets the signals that we handle, if they are `forwarded` (U15).
+    program's handler also gets the signals that we handle, if they are `forwarded`.
     Outside of the main thread this does nothing, because Python handles signals only there.
     """
     is_nested = bool(_program_handlers)  # An outer block has already replaced the handlers.
@@ -54,7 +54,7 @@ def stopping_on_signals(stop: Callable[[], None], forwarded: Collection[int]) ->
 
 
 def is_from_signal(error: BaseException) -> bool:
-    """Return True if a signal handler has raised this error in order to end the program (U7).
+    """Return True if a signal handler has raised this error in order to end the program.
 
     A handler runs in the midst of any code of the main thread. Only the traceback tells its error
     from one that this code has raised.

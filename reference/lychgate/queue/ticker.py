@@ -1,4 +1,4 @@
-"""Calls a backend's `tick` in a thread, because a backend owns no timer (D1).
+"""Calls a backend's `tick` in a thread, because a backend owns no timer.
 
 The thread exists only while the backend is being changed, or has something to do later.
 """

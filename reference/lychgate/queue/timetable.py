@@ -35,7 +35,7 @@ class Timetable:
 
     A delayed task is due when the wall clock shows its time, or when the seconds have passed that
     were left when it was added. So a clock that is set back delays no task, and a clock that is set
-    back and then corrected makes no task early (U11).
+    back and then corrected makes no task early.
     """
 
     def __init__(self, clock: Clock) -> None:

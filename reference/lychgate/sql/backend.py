@@ -1,4 +1,4 @@
-"""`Sql` opens a database that several workers share (Q1).
+"""`Sql` opens a database that several workers share.
 
     lychgate sql apply sqlite:///tasks.db     Run this once, with a role that may create tables.
     Sql("sqlite:///tasks.db")                 The application's role needs no such right.

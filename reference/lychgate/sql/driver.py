@@ -5,7 +5,7 @@ which each engine spells in its own way. Only the module of an engine imports it
 
 A driver raises what its library raises. `Driver.failure` says what such an error means, and
 `pool.py` makes the error that callers see. The pool also gives a connection to only one thread at a
-time (Q8).
+time.
 """
 
 from __future__ import annotations
@@ -187,7 +187,7 @@ class Driver(Protocol):
 
 
 def url_parts(url: str) -> SplitResult:
-    """Return the parts of a server's URL, or raise a ConfigError that shows none of it (Q14).
+    """Return the parts of a server's URL, or raise a ConfigError that shows none of it.
 
     A special character in a password that is not percent-encoded moves a part of the password to
     another part of the URL: to the host, the port, the database, or the name of a parameter. So a

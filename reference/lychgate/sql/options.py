@@ -1,4 +1,4 @@
-"""Checks the options of `configure("sql", …)` before anything is opened (Q9)."""
+"""Checks the options of `configure("sql", …)` before anything is opened."""
 
 from __future__ import annotations
 

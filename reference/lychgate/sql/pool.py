@@ -3,13 +3,13 @@
     take -> BEGIN -> statements -> COMMIT -> give back
                         └ error: ROLLBACK, definite        └ no response: not definite
 
-A connection serves one transaction at a time, so threads never share one (Q8). Each `Lane` has its
+A connection serves one transaction at a time, so threads never share one. Each `Lane` has its
 own connections. When all of them are in use, its callers wait in the order of their arrival.
 If the server gives us no further connection, the lanes share those that we have.
 
 An error before COMMIT is definite, so we may repeat the transaction. We do that after a conflict
 such as a deadlock, and when only a new connection can help, as after a restart or a failover of the
-server (Q13). In the second case we also close all idle connections. A connection whose state is in
+server. In the second case we also close all idle connections. A connection whose state is in
 doubt is always closed.
 
 A server ends the session of a silent client, and the news may never reach us. So on a connection

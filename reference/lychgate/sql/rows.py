@@ -35,7 +35,7 @@ from lychgate.sql.driver import Row
 from lychgate.store import NewTask
 
 ID_BYTES_MAX = 255
-"""A task id has at most this many bytes of UTF-8 (Q2)."""
+"""A task id has at most this many bytes of UTF-8."""
 
 _INT_MAX = 2**63 - 1
 _HARMLESS_JSON_BYTES = 1024 * 1024
@@ -135,7 +135,7 @@ def stored_id(task_id: str) -> str:
 
 
 class StandInId(str):
-    """Names a task whose row has an id that we would not write, such as an empty one (D39)."""
+    """Names a task whose row has an id that we would not write, such as an empty one."""
 
     key: str  # This is the id as the row has it.
 
@@ -211,7 +211,7 @@ def dead_row(
 def value_or_dead_row(codec: Codec, row: TaskRow, max_claims: int) -> object:
     """Return the value of a claimed row, or a `DeadRow` if its task must be given up.
 
-    That is so if `max_claims` workers have died with the task, or if it cannot be decoded (Q7).
+    That is so if `max_claims` workers have died with the task, or if it cannot be decoded.
     """
     if row.interruptions >= max_claims:
         # Decoding may be what kills the workers, so only short JSON is read for the task's name.

@@ -1,7 +1,7 @@
 """Has the SQL statements of the backend. Each method runs in a transaction that its caller began.
 
 A task is claimed while its `owner_id` is set, and `token` counts its claims. Every statement that
-ends a claim is *fenced*: the row must still have the owner and the token of that claim (Q6).
+ends a claim is *fenced*: the row must still have the owner and the token of that claim.
 
 Only a worker writes its own row of `lychgate_workers`, and no claim locks that row, so a heartbeat
 waits for nobody. A claim lives while its `claimed_at` or its worker's `heartbeat_at` is recent.
@@ -44,7 +44,7 @@ class Fence(NamedTuple):
 
 
 _FENCE = "id = :id AND owner_id = :owner AND token = :token"
-# Adding 0 makes a number of a counter into which SQLite has let another program write text (D39).
+# Adding 0 makes a number of a counter into which SQLite has let another program write text.
 _TASK = "id, token + 0, interruptions + 0, codec, serialized_task, publish_at"
 _UNCLAIMED = "owner_id = NULL, slot = NULL, claimed_at = NULL, overdue_since = NULL"
 _CLAIMED = "owner_id = :owner, slot = :slot, claimed_at = {now}, token = token + 1, task_key = NULL"
@@ -163,7 +163,7 @@ class Statements:
         return [task_row(row) for row in rows]
 
     def claim(self, db: Connection, owner: str, slot: int | None, count: int = 1) -> list[TaskRow]:
-        """Claim the oldest due tasks, and free their keys (Q5)."""
+        """Claim the oldest due tasks, and free their keys."""
         due = f"SELECT {_TASK} FROM {_DUE_TASKS} ORDER BY due_at, id LIMIT {count}{{skip}}"
         rows = [task_row(row) for row in db.rows(self._in_dialect(due))]
         self._set(db, _CLAIMED, [row.id for row in rows], owner=owner, slot=slot)
@@ -368,7 +368,7 @@ class Statements:
         return found
 
     def expire(self, db: Connection, period: float) -> tuple[int, float | None]:
-        """Delete dead tasks that are `period` seconds old (D35), and wait for no lock.
+        """Delete dead tasks that are `period` seconds old, and wait for no lock.
 
         Return their number, and the age of the oldest that is left.
         """

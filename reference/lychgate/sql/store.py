@@ -264,7 +264,7 @@ class SqlStore:
     def expire(self, now: float) -> float:
         """Delete the dead tasks whose retention period is over. Return when to call again.
 
-        `now` only says when to look. The database's clock tells the age of a dead task (D35).
+        `now` only says when to look. The database's clock tells the age of a dead task.
         """
         sweeps = self._retention
         if sweeps is None:
