@@ -5,12 +5,15 @@ The specification has no connections, so these tests drop the packets of real on
 
 from __future__ import annotations
 
+import time
 from contextlib import closing
 
 import pytest
 
 from lychgate import Sql
+from lychgate.sql.driver import Connection
 from lychgate.sql.options import driver_of
+from lychgate.sql.pool import Lane
 from lychgate.sql.schema import apply
 from model_tests.sql.network import Network, wait_until
 
@@ -46,3 +49,26 @@ def test_the_server_forgets_a_silent_host(network: Network) -> None:
         network.heal(host)
         backend.add_task("after")
         assert backend.depth().due == 2
+
+
+@pytest.mark.timed
+def test_an_idle_session_that_expires_takes_no_busy_one_with_it(network: Network) -> None:
+    """On a full server, the heartbeats would otherwise lose their place. Only MariaDB ends one."""
+    apply(driver_of(network.local_url, str))
+    with Sql(network.local_url, heartbeat_interval=1, stale_threshold=3) as backend:
+
+        def connection_of(lane: Lane) -> Connection:
+            def work(connection: Connection) -> Connection:
+                connection.rows("SELECT 1")
+                return connection
+
+            return backend._pool.transact("test", work, write=False, lane=lane)
+
+        connection_of(Lane.MAIN)
+        busy = connection_of(Lane.HEARTBEAT)
+        for _ in range(8):
+            time.sleep(0.5)
+            connection_of(Lane.HEARTBEAT)
+
+        connection_of(Lane.MAIN)
+        assert connection_of(Lane.HEARTBEAT) is busy

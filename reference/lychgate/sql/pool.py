@@ -224,9 +224,10 @@ class Pool:
         is_reused = connection is not None
         is_sound = may_commit = False
         try:
-            # If the server has ended one idle session, it has probably ended all of them.
             if connection is not None and connection.has_hung_up():
-                self.close_idle()
+                # If the server has ended a session before its time, it has probably ended them all.
+                if not self._may_have_expired(connection):
+                    self.close_idle()
                 _close_quietly(connection)
                 connection = None
                 is_reused = False
