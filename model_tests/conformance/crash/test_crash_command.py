@@ -138,6 +138,7 @@ RESTART = "echo 2 > f; sync f .; "
         (APPEND + SNAPSHOT + "echo 2 > f", 1),  # The new log is not synced.
         (APPEND + "echo 2 > t; sync; rm f; mv t f; sync", 1),  # No other file has the data.
         ("echo 1 > g; sync g .; " + RESTART, 1),  # The file was never synced, so it is no log.
+        (APPEND + "echo 1 > g; sync g .; " + RESTART + "echo 2 > g; sync g", 1),  # Both are saves.
     ],
 )
 def test_a_log_may_be_emptied_only_after_a_checkpoint(script: str, code: int, place: Path) -> None:
