@@ -350,3 +350,21 @@ def test_an_interrupt_keeps_the_results_so_far(
     assert code == ExitCode.INTERRUPTED and re.search(r"ok +Tiny +holds", out)
     assert re.search(r"interrupted: +TinyBarged, TinyLazy", out)
     assert out.splitlines()[-1].startswith("inconclusive: 2 of 3 models did not finish")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("comment", "code"), [("", ExitCode.OK), ("\\* This model holds.\n", ExitCode.FAILED)]
+)
+def test_a_model_without_our_comment_need_only_hold(
+    comment: str, code: int, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """The action `Never` is dead, and the invariant cannot fail."""
+    (tmp_path / "Log.tla").write_text(
+        "---- MODULE Log ----\nEXTENDS Naturals\nVARIABLE n\nInit == n = 0\n"
+        "Flip == n' = 1 - n\nNever == n > 7 /\\ n' = 9\nNext == Flip \\/ Never\n"
+        "Large == n > 7 => n = 9\n====\n"
+    )
+    (tmp_path / "Log.cfg").write_text(f"{comment}INIT Init NEXT Next INVARIANT Large")
+    seen, out, _ = _lychgate(capsys, "check", "--spec", str(tmp_path))
+    assert seen == code and "Large (cannot fail in this run)" in out
