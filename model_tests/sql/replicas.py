@@ -11,6 +11,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from socket import AF_UNIX, socket
 from typing import ClassVar
 
 import psycopg
@@ -71,6 +72,12 @@ class Standby(Primary):
             assert admin.execute("SELECT pg_promote()").fetchone() == (True,)
 
 
+def _accepts_connections(path: Path) -> bool:
+    """Try a Unix socket, because its file exists a moment before its server listens."""
+    with socket(AF_UNIX) as client:
+        return client.connect_ex(str(path)) == 0
+
+
 @contextmanager
 def pgbouncer(server: SqlServer, mode: str, size: int = 3) -> Iterator[str]:
     """Start PgBouncer in front of a server, and yield the URL that leads through it."""
@@ -86,16 +93,16 @@ def pgbouncer(server: SqlServer, mode: str, size: int = 3) -> Iterator[str]:
         "ignore_startup_parameters = extra_float_digits,options\n"
     )
     settings.chmod(0o644)  # The pooler may run as another user.
-    socket = Path(where, ".s.PGSQL.6432")
+    address = Path(where, ".s.PGSQL.6432")
     process = subprocess.Popen(
         [program, "-q", str(settings)], user=server._user, cwd="/", stderr=subprocess.DEVNULL
     )
     try:
-        while not socket.exists():
+        while not _accepts_connections(address):
             assert process.poll() is None, "it does not start"
             time.sleep(0.02)
         yield f"postgresql://lychgate@/postgres?host={where}&port=6432"
     finally:
         process.kill()
         process.wait()
-        socket.unlink(missing_ok=True)
+        address.unlink(missing_ok=True)
