@@ -44,28 +44,28 @@ class DeadTasksLockTimeout(LychgateError, TimeoutError):
 class StorageError(LychgateError, OSError):
     """A system call on the store's files has failed.
 
-    `action` says what the engine was doing, `errno` is the system's reason, and `filename` is the
-    file. If `definite` is False, the change may have been made although the call has failed.
+    `action` says what the engine was doing, `cause` and `errno` give the system's reason, and
+    `filename` is the file. If `definite` is False, the change may have been made all the same.
     """
 
     def __init__(self, action: str, cause: OSError, path: str, definite: bool) -> None:
         code = cause.errno or 0
         what = "nothing was changed" if definite else "the change may or may not have happened"
         remedy = _REMEDIES.get(code, "fix the cause and call again")
-        self._reason = cause.strerror or str(cause)
+        reason = cause.strerror or str(cause)
         where = f" at {path!r}" if path else ""
-        message = f"{action} failed{where} ({self._reason}): {what}; {remedy}"
+        message = f"{action} failed{where} ({reason}): {what}; {remedy}"
 
         super().__init__(code, message, path)
         self.action = action
+        self.cause = OSError(code, reason)
         self.definite = definite
 
     def __str__(self) -> str:
         return str(self.strerror)  # OSError would add the number, and name the file a second time.
 
     def __reduce__(self) -> tuple[object, ...]:  # The error must survive pickling.
-        cause = OSError(self.errno, self._reason)
-        return type(self), (self.action, cause, self.filename, self.definite)
+        return type(self), (self.action, self.cause, self.filename, self.definite)
 
 
 _REMEDIES = {

@@ -8,8 +8,8 @@ CONSTANTS Callers, Tasks,
 ASSUME Callers # {} /\ Tasks # {} /\ AtomicHandoff \in BOOLEAN
 
 Records == {"pending", "dead"} \X Tasks
-Ops     == {"add", "remove", "find"}
-Stages  == {"begun", "visible", "durable", "returned"}
+Ops     == {"add", "remove", "find", "give_up"}
+Stages  == {"begun", "halfway", "visible", "durable", "returned"}
 Calls   == [stage : Stages, op : Ops, record : Records, found : BOOLEAN]
 Idle    == [stage |-> "idle"]
 
@@ -23,24 +23,46 @@ TypeOK == /\ visible \in images /\ images \subseteq SUBSET Records
 
 Init == visible = {} /\ images = {{}} /\ call = [c \in Callers |-> Idle]
 
-\* A caller makes one call at a time.
+\* A caller makes one call at a time.  A store without the atomic handoff has the ordered one.
 Begin(c, op, r) ==
   /\ call[c] = Idle
+  /\ op = "give_up" => ~AtomicHandoff /\ r[1] = "dead"
   /\ call' = [call EXCEPT ![c] = [stage |-> "begun", op |-> op, record |-> r, found |-> FALSE]]
   /\ UNCHANGED <<visible, images>>
 
-Added(c)   == IF call[c].op = "add" THEN {call[c].record} ELSE {}
+IsHandoff(c) == call[c].op = "give_up" \/ (AtomicHandoff /\ call[c].op = "add")
+Added(c)   == IF call[c].op \in {"add", "give_up"} THEN {call[c].record} ELSE {}
 Removed(c) == IF call[c].op = "remove" THEN {call[c].record}
-              ELSE {"pending"} \X {t \in Tasks : AtomicHandoff /\ <<"dead", t>> \in Added(c)}
+              ELSE {"pending"} \X {t \in Tasks : IsHandoff(c) /\ <<"dead", t>> \in Added(c)}
 Changed(c, records) == (records \ Removed(c)) \cup Added(c)
 
 \* A call takes effect in one step.  Others see its change, but a power cut may still undo it.
-\* It undoes all of the change or nothing, so it never leaves half of a handoff.
+\* It undoes all of the change or nothing, so it never leaves half of an atomic handoff.
 TakeEffect(c) ==
-  /\ call[c].stage = "begun"
+  /\ call[c].stage = "begun" /\ call[c].op # "give_up"
   /\ call' = [call EXCEPT ![c].stage = "visible", ![c].found = call[c].record \in visible]
   /\ visible' = Changed(c, visible)
   /\ images' = images \cup {Changed(c, image) : image \in images}
+
+\* THE ORDERED HANDOFF takes effect in two steps.  A power cut that keeps the second also keeps
+\* the first.  So after any fault the task is pending, or dead, or both, and never neither,
+\* unless somebody has removed the dead task on purpose.
+AddDead(c) ==
+  /\ call[c].stage = "begun" /\ call[c].op = "give_up"
+  /\ call' = [call EXCEPT ![c].stage = "halfway"]
+  /\ visible' = visible \cup Added(c)
+  /\ images' = images \cup {image \cup Added(c) : image \in images}
+RemovePending(c) ==
+  /\ call[c].stage = "halfway"
+  /\ call' = [call EXCEPT ![c].stage = "visible"]
+  /\ visible' = visible \ Removed(c)
+  /\ LET withDead == {image \in images : Added(c) \cap visible \subseteq image}
+     IN  images' = images \cup {image \ Removed(c) : image \in withDead}
+\* If the task is not pending, the call may instead act like a removal that has found nothing.
+Ignore(c) ==
+  /\ call[c].stage = "begun" /\ call[c].op = "give_up" /\ Removed(c) \cap visible = {}
+  /\ call' = [call EXCEPT ![c].stage = "visible", ![c].op = "remove", ![c].record[1] = "pending"]
+  /\ UNCHANGED <<visible, images>>
 
 \* An add or a removal makes its records durable, even if it has changed nothing.  A find does
 \* not: a record whose add was never acknowledged can be found, and vanish at a power cut.
@@ -72,6 +94,7 @@ PowerCut ==
 
 Next == \/ \E c \in Callers, op \in Ops, r \in Records : Begin(c, op, r)
         \/ \E c \in Callers : TakeEffect(c) \/ Persist(c) \/ Return(c)
+        \/ \E c \in Callers : AddDead(c) \/ RemovePending(c) \/ Ignore(c)
         \/ \E cs \in SUBSET Callers : End(cs)
         \/ PowerCut
 Spec == Init /\ [][Next]_vars

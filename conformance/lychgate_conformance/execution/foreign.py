@@ -15,7 +15,12 @@ from lychgate_conformance.contract.task_scenarios import TEXTS
 from lychgate_conformance.errors import AdapterError
 
 ADVICE = "Let each `path` name a separate store, and use no server with real jobs."
-_VALUE_FIELDS = {"add_task": "task", "add_dead_task": "context", "enqueue": "payload"}
+_VALUE_FIELDS = {
+    "add_task": "task",
+    "add_dead_task": "context",
+    "give_up": "context",
+    "enqueue": "payload",
+}
 """The methods that add a task, each with the field of the request that has its value."""
 
 

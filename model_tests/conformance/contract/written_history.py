@@ -22,7 +22,7 @@ class History:
     """This writes a history of calls that follow each other. A worker is one session."""
 
     def __init__(self, **capabilities: Any) -> None:
-        self.model = model_for(Capabilities(uses_path=True, **capabilities), ())
+        self.model = model_for(Capabilities(uses_path=True, **capabilities), ["give_up"])
         self.calls: list[Call] = []
         self.start = frozenset([self.model.empty])
 

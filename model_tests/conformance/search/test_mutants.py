@@ -38,9 +38,7 @@ def test_the_suite_catches_a_mutant(name: str) -> None:
 
 
 def test_every_mutant_names_a_check() -> None:
-    """The chapters say why the suite cannot see some bugs of the core, and the machine does."""
-    unchecked = [name for name, it in catalogue().items() if not it.notes]
-    assert [name for name in unchecked if name not in switches()] == []
+    assert [name for name, mutant in catalogue().items() if not mutant.notes] == []
 
 
 def test_each_design_that_tlc_rejects_has_a_mutant_unless_no_backend_can_have_it() -> None:
@@ -52,7 +50,6 @@ def test_each_design_that_tlc_rejects_has_a_mutant_unless_no_backend_can_have_it
     rejected = {model.name: model.expect for model in models if not model.holds}
     assert {name: f"violates {guarantee}" for name, guarantee, _ in rows} == rejected
     assert {name for name, _, mutant in rows if mutant not in MUTANTS} == {
-        "DeadLetterBrokenReleaseFirst",
         "DeadLetterOnDiskRenameNotAtomic",
         "DeadLetterOnDiskFsyncLies",
     }

@@ -16,7 +16,6 @@ import pytest
 
 from lychgate import Disk
 from lychgate.core import minimal
-from lychgate.core.handoff import give_up
 from lychgate.core.lines import LINE_BYTES_MAX
 from lychgate.core.minimal import Minimal
 
@@ -35,7 +34,7 @@ def test_it_and_disk_leave_each_other_alone(tmp_path: Path) -> None:
     for engine in (Minimal, Disk):
         with closing(engine(str(tmp_path), "p-")) as store:
             store.add_task(engine.__name__, None, "waiting")
-            give_up(store, engine.__name__, None, KeyError(), "Send", 1)
+            store.give_up(engine.__name__, None, KeyError(), "Send", 1)
 
     for engine in (Minimal, Disk):
         with closing(engine(str(tmp_path), "p-")) as store:

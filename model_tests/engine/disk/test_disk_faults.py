@@ -36,6 +36,7 @@ CALLS: dict[str, Call] = {
     "remove unknown": lambda store: store.remove("unknown"),
     "pending": lambda store: store.pending(),
     "add_dead": lambda store: store.add_dead("d-new"),
+    "give_up": lambda store: store.disk.give_up("t1", 1, KeyError(), "shop.pay", 1),
     "dead": lambda store: store.dead(),
     "find": lambda store: store.disk.find_dead_task("d0"),
     "remove_dead": lambda store: store.remove_dead("d0"),
@@ -61,6 +62,8 @@ class Expected:
             ("add", self.tasks, "+t-new"),
             ("remove", self.tasks, "-t0"),
             ("add_dead", self.dead, "+d-new"),
+            ("give_up", self.dead, "+t1"),
+            ("give_up", self.tasks, "-t1"),
             ("remove_dead", self.dead, "-d0"),
         ):
             if name != call:
@@ -111,8 +114,8 @@ def judge(store: Store, call: str, expected: Expected) -> None:
     store.check_clean()
     if call != "close":
         expected.check(store)
-        if call == "add_dead" and "d-new" in store.dead():
-            expected.twice.add("d-new")  # A repeated add writes a second record (D26).
+        # A repeated add or handoff writes a second record (D26).
+        expected.twice |= {"d-new", "t1"}.intersection(store.dead())
         assert attempt(store, call, expected) is None
         expected.check(store)
         store.check_clean()

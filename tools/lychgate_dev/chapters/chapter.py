@@ -29,8 +29,6 @@ class Switch:
     """Sentences that say what goes wrong, and why."""
     mutant: Mutant
     """The patch of the core that lacks the step. Its note `suite` says how the suite catches it."""
-    no_scenario: str = ""
-    """Sentences that say why the conformance suite cannot catch the patch."""
     machine_model: str = ""
     """A correct model on which the chapter shows the Hypothesis machine failing, if any."""
 

@@ -141,7 +141,7 @@ def consequences(switch: Switch) -> Consequences:
         counterexample=broken_story(switch),
         shrunk=failure.get("steps", ()),
         error=failure.get("error", ""),
-        suite=switch.no_scenario or _scenario(switch),
+        suite=_scenario(switch),
     )
 
 

@@ -165,7 +165,12 @@ def _despite_syncs(crashes: Crashes, cut: Cut) -> BadState:
         before_sync = within(crashes.timeline, cut, min(discarded_at.values()) - 1)
         if _symptom(crashes, before_sync) != _symptom(crashes, cut):
             return _failed_sync(crashes, cut)
+
+        # Nor is the discarded change, if a crash does that harm even before the change is made.
         first_discarded = changes[min(discarded_at)]
+        before_change = crashes.timeline.losing(first_discarded.index, ())
+        if _symptom(crashes, before_change) == _symptom(crashes, cut):
+            return _despite_syncs(crashes, _earliest(crashes, crashes.timeline, before_change))
         return _unfinished(crashes, before_sync, first_discarded, is_torn)
 
     if cut.at > 0:

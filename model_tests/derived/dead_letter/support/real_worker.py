@@ -12,7 +12,7 @@ import sys
 from typing import Any
 
 from lychgate import DeadTasksLockTimeout, Disk
-from lychgate.core import handoff, lock
+from lychgate.core import lock
 from lychgate.disk.os_fs import OsFs
 from model_tests.derived.dead_letter.support.engines import DISK
 from model_tests.derived.dead_letter.support.steps import Program
@@ -37,7 +37,7 @@ def main(directory: str) -> None:
             tasks.extend(task for task, _, _ in disk.pending_tasks())
 
     def give_up() -> None:
-        handoff.give_up(disk, tasks[0], None, None, "Task", 1)
+        disk.give_up(tasks[0], None, None, "Task", 1)
         del tasks[0]
 
     for line in sys.stdin:
