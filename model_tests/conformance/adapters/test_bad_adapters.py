@@ -29,8 +29,8 @@ exec(sys.argv[2] if sys.argv[1] == "end" else "")
 """
 
 
-def error(code: str, definite: bool) -> str:
-    said = {"code": code, "message": "no", "definite": definite}
+def error(code: str, definite: bool, message: str = "no") -> str:
+    said = {"code": code, "message": message, "definite": definite}
     return f"del reply['ok']; reply['error'] = {said}"
 
 
@@ -41,6 +41,9 @@ MISTAKES = [
     ("hello", "greeting['capabilities'] = {'flies': True}", "no capability named 'flies'"),
     ("hello", error("internal", False), "its greeting is the error"),
     ("open", error("storage", False), "cannot open a new store: no"),
+    ("open", error("storage", False, "pg://u:a/b@c@db\n\tis down\n"), "pg://u:***@db is down"),
+    ("open", error("storage", False, "pg://db?password=abc&x=1"), "pg://db?password=***&x=1"),
+    ("hello", "sys.exit('no redis://:abc@db')", "(no redis://:***@db)"),
     ("add_task", error("unsupported", True), "lacks add_task"),
     ("add_task", "reply['id'] += 7", "has the id"),
     ("add_task", "del reply['ok']", "ok: is missing"),
