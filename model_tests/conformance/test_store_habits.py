@@ -16,6 +16,7 @@ from lychgate_conformance.execution.runner import run_scenario
 from lychgate_conformance.report.text import as_text
 from lychgate_conformance.suite import opened
 from lychgate_selftest.stores.remote import RemoteStore
+from model_tests.conformance.small_stores import Folder
 from model_tests.harness.needs import needs_connection_faults, needs_injector, needs_strace
 
 POOLED = """
@@ -129,3 +130,20 @@ def test_an_empty_outbox_needs_no_file(tmp_path: Path) -> None:
 
     report = run(Target(FilePerItem), Options(["files"]))
     assert report.exit_code == 0, as_text(report)
+
+
+class WithoutClose:
+    capabilities = Folder.capabilities
+
+    def __init__(self, **arguments: Any) -> None:
+        folder = Folder(**arguments)
+        self.add_task = folder.add_task
+        self.pending_tasks = folder.pending_tasks
+
+
+@pytest.mark.parametrize(("store", "is_told"), [(WithoutClose, True), (Folder, False)])
+def test_the_author_of_a_store_without_close_learns_what_that_costs(
+    store: Any, is_told: bool
+) -> None:
+    report = run(Target(store), Options(["calls"], "only-add-task"))
+    assert ("add close" in as_text(report)) == is_told

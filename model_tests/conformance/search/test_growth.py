@@ -5,6 +5,7 @@ The mutants of `segments.txt`, and `rotation-deletes-first`, show that it finds 
 
 from __future__ import annotations
 
+import re
 import time
 from itertools import islice
 from pathlib import Path
@@ -13,8 +14,10 @@ import pytest
 
 from lychgate_conformance import Options, Target, run
 from lychgate_conformance.contract.scenario import scenario
+from lychgate_conformance.errors import UsageError
 from lychgate_conformance.execution.injector import Action
 from lychgate_conformance.execution.runner import run_scenario
+from lychgate_conformance.mutants import catalogue
 from lychgate_conformance.report.data import as_json
 from lychgate_conformance.report.text import as_text
 from lychgate_conformance.suite import opened
@@ -74,6 +77,31 @@ def test_a_store_that_waits_until_no_task_is_due_gets_to_compact() -> None:
     report = run(Target(Waits), Options(["calls"], "growth-tasks"))
     assert report.exit_code == 0 and report.growth is not None
     assert any(Action.RENAME in rare.step.actions for rare in report.growth.rare_calls)
+
+
+@pytest.mark.slow
+def test_an_empty_outbox_gets_a_scenario_although_it_compacts_like_any_other() -> None:
+    with catalogue()["queue-number-follows-snapshot"].running() as queue:
+        report = run(Target(queue), Options(["calls"], "growth-items,growth-empty"))
+
+    assert report.growth is not None
+    shapes = {rare.step.workload: rare.step.shape for rare in report.growth.rare_calls}
+    assert shapes["empty"] == shapes["items"]
+
+
+@pytest.mark.slow
+def test_each_name_in_a_list_is_run_or_reported() -> None:
+    names = "growth-tasks,add-dead,growth-tasks-7,race-new"
+    report = run(Target(Segments), Options(["calls"], names))
+
+    assert report.growth is not None and report.growth.has_compaction
+    assert re.search(r"not run: +growth-tasks-7, race-new \(", as_text(report))
+
+
+@pytest.mark.parametrize("wrong", ["growth-none", "add-ded", "pending"])
+def test_a_wrong_name_beside_growth_is_refused(wrong: str) -> None:
+    with pytest.raises(UsageError, match=wrong):
+        run(Target(Segments), Options(["calls"], f"growth,{wrong}"))
 
 
 def test_a_workload_can_be_played_in_parts() -> None:

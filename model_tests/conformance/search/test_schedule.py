@@ -12,11 +12,15 @@ from typing import Any
 import pytest
 
 from lychgate_conformance import Kind, Options, Report, Target, run
+from lychgate_conformance.execution.injector import Action
+from lychgate_conformance.execution.runner import run_scenario
 from lychgate_conformance.report.text import as_text
 from lychgate_conformance.search.explore import Depth, Step, SweepResult
-from lychgate_conformance.search.plan import FixedSweep
+from lychgate_conformance.search.faults import sample
+from lychgate_conformance.search.growth import grow
+from lychgate_conformance.search.plan import FixedSweep, ScenarioSweep
 from lychgate_conformance.search.schedule import seconds_left
-from lychgate_conformance.suite import Interrupted
+from lychgate_conformance.suite import Interrupted, opened
 from lychgate_selftest.stores.segments import Segments
 from model_tests.conformance import journals
 from model_tests.harness.needs import needs_injector, needs_strace
@@ -84,6 +88,22 @@ def test_a_compaction_gets_each_kind_of_fault_before_the_basic_scenarios_have_al
     head_start = steps[: steps.index("calls growth")]
     assert {"kill add-task", "error add-task", "power-cut add-dead"} <= set(head_start)
     assert re.search(r"runs so far: kill [1-9], error [1-9], power-cut [1-9]", as_text(report))
+
+
+@pytest.mark.slow
+@needs_injector
+def test_each_kind_of_system_call_in_a_compaction_first_fails_once_in_a_short_run() -> None:
+    with opened(Target(Segments)) as backend:
+        grown, _ = grow(backend, "backlog", samples=1, is_preview=True)
+        rare = next(rare for rare in grown.rare_calls if Action.RENAME in rare.step.actions)
+        sweep = ScenarioSweep(Kind.ERROR, rare.name, rare.scenario, rare.step.cost)
+        baseline = run_scenario(backend, rare.scenario)
+        first = sample(backend, sweep, baseline, Options()).first
+
+    calls = baseline.system_calls
+    failed = [calls[variant.faults[0].system_call_number - 1] for variant in first]
+    assert set(map(str, failed)) == {str(call) for call in calls if call.can_fail}
+    assert all(len(variant.after) < len(rare.scenario.after) for variant in first)
 
 
 @needs_injector
