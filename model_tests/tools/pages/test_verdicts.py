@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from lychgate_conformance import Kind
+from lychgate_conformance.mutants import catalogue, planted
 from lychgate_dev.run import judge, page
 from lychgate_dev.run.judge import Reports
 from lychgate_dev.run.outcomes import Outcome
@@ -24,6 +25,7 @@ from lychgate_tools.tlc import cfg
 from lychgate_tools.tlc.spec_dir import TlcModel, own_spec
 from lychgate_tools.ui import Status
 from model_tests.harness.browser import resize, tab, visit  # noqa: F401
+from model_tests.harness.needs import needs_injector
 from model_tests.harness.programs import main
 
 if TYPE_CHECKING:
@@ -61,7 +63,7 @@ def _passed_model(model: TlcModel) -> dict[str, Any]:
 
 
 def _machine_report(**row: object) -> dict[str, Any]:
-    return {"models": [{"model": "DeadLetter", "examples": 20, **row}]}
+    return {"models": [{"model": "DeadLetter", "examples": 20, "minimal": True, **row}]}
 
 
 def passing(has_strace: bool = True) -> Any:
@@ -111,7 +113,7 @@ def test_a_protocol_has_the_actions_of_its_section_of_the_specification(protocol
     [section] = [it for it in sections if re.match(rf"\\\* (THE )?{protocol.name.upper()}\.", it)]
     definitions = re.findall(r"(?m)^(\w+)(?:\(.*?\))? +==(.*(?:\n .*)*)", section)
     actions = {name for name, body in definitions if "UNCHANGED" in body}
-    assert set(protocol.actions) == actions - {"Adopt"}
+    assert set(protocol.actions) == actions - {"Adopt", "TimeOut"}
 
 
 def test_a_run_chooses_everything_that_the_verdicts_need() -> None:
@@ -157,6 +159,31 @@ def test_a_failure_of_the_machine_clears_no_protocol() -> None:
     reports = passing()._replace(machine=_machine_report(failure="live differs"))
     assert columns(reports)[MACHINE] == "FFFFF"
     assert "this or another protocol" in evidence(reports, 0, MACHINE)
+
+
+def test_a_failure_of_disk_is_no_verdict_on_the_minimal_engine() -> None:
+    reports = passing()
+    reports.machine["models"] += _machine_report(minimal=False, failure="live differs")["models"]
+    assert columns(reports) == ALL_PASSED
+    assert "Disk differs" in rendered(reports, has_passed=False)
+
+
+@needs_injector
+@pytest.mark.parametrize(
+    ("bug", "protocol"), [("lock-file-of-each-process", "Lock"), ("release-first", "Handoff")]
+)
+def test_a_bug_in_the_minimal_engine_fails_the_cell_of_its_protocol(
+    bug: str, protocol: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    mutant = catalogue()[bug]
+    kind, _scenario, _effect = mutant.notes["suite"].split()
+    _program, *arguments = main_parts(None)[SUITE].command
+    with planted(mutant):
+        main([*arguments, "--only", kind, "--json"])
+
+    reports = passing()._replace(suite=json.loads(capsys.readouterr().out))
+    [row] = (row for row in judge.rows(reports) if row.protocol.name == protocol)
+    assert row.verdicts.suite.status is judge.Status.FAILED
 
 
 def test_an_action_that_no_example_took_is_not_checked() -> None:
@@ -259,11 +286,11 @@ def test_real_reports_give_verdicts_and_a_counterexample(
 
     reports = Reports(
         report("check", "DeadLetterBrokenNoRepair"),
-        report("walk", "--sample", "DeadLetterAlone", "--examples", "20"),
+        report("walk", "--minimal", "DeadLetterAlone"),
         report("conform", "--mutant", "no-repair", "--scenario=add-dead", "--only=kill"),
     )
     assert columns(reports)[TLC] == "?~???" and columns(reports)[SUITE] == "?F???"
-    assert reports.machine and "F" not in columns(reports)[MACHINE]
+    assert reports.machine and columns(reports)[MACHINE] == "+++++"
     for count in ("taken", "edges"):
         shares = reports.machine["models"][0]["actions"].values()
         assert 0 < sum(share[count] for share in shares) == reports.machine["models"][0][count]

@@ -1,4 +1,4 @@
-"""`./run`, which checks the specification, the engine and the disk backend.
+"""`./run`, which checks the five protocols in the specification and in the minimal engine.
 
 A run consists of parts. Each part is a command that a person could type, and leaves a report.
 

@@ -1,4 +1,4 @@
-"""The verdicts on each protocol, as read from the JSON reports of one run.
+"""The verdicts on each protocol of the minimal engine, as read from the JSON reports of one run.
 
 A verdict rests on pieces of evidence, each of which comes from one entry of a report. Whatever a
 report lacks counts as not checked.
@@ -85,10 +85,6 @@ class Row(NamedTuple):
     @property
     def has_passed(self) -> bool:
         return all(verdict.status is Status.PASSED for verdict in self.verdicts)
-
-    @property
-    def has_failed(self) -> bool:
-        return any(verdict.status is Status.FAILED for verdict in self.verdicts)
 
 
 class Reports(NamedTuple):
@@ -188,19 +184,21 @@ def _machine(protocol: Protocol, report: Report | None) -> Verdict:
     """Return the machine's verdict: it has taken each action of the protocol without a mismatch."""
     if report is None:
         return _NO_REPORT
+    walks = [row for row in report["models"] if row["minimal"]]  # The table leaves out `Disk`.
+
     # The step at which the machine notices a bug may belong to another protocol than the bug.
-    if any(row["failure"] for row in report["models"]):
+    if any(row["failure"] for row in walks):
         return _MACHINE_FAILED
 
     evidence = []
-    for row in report["models"]:
+    for row in walks:
         taken = _transitions(row, protocol.actions, "taken")
         if taken:
             coverage = walk.coverage(taken, _transitions(row, protocol.actions, "edges"))
             evidence.append(Evidence(Status.PASSED, f"`{row['model']}`: {coverage}, no mismatch"))
 
     for action in protocol.actions:
-        if not any(_transitions(row, [action], "taken") for row in report["models"]):
+        if not any(_transitions(row, [action], "taken") for row in walks):
             evidence.append(Evidence(Status.NOT_CHECKED, f"`{action}`: never taken"))
     return Verdict(evidence)
 

@@ -6,7 +6,6 @@ import json
 from dataclasses import dataclass
 from pathlib import Path
 
-from lychgate_dev import walk
 from lychgate_dev.run.judge import Report
 from lychgate_dev.run.parts import Part
 from lychgate_tools.ui import ExitCode, Status, counted
@@ -97,17 +96,29 @@ def _of_check(report: Report) -> list[str]:
 
 def _of_walk(report: Report) -> list[str]:
     """Say how much of each model was compared with the engine, or else show the first mismatch."""
-    lines = ["the disk backend matches the specification"]
-    for row in report["models"]:
+    lines = ["both engines match the specification"]
+    for row in sorted(report["models"], key=lambda row: not row["minimal"]):
+        engine = engine_of(row)
         if row["failure"]:
-            return ["the disk backend differs from the specification", row["error"]]
-        lines.append(f"{row['model']}: {walk.coverage(row['taken'], row['edges'])}")
+            return [f"{engine} differs from the specification", row["error"]]
+
+        transitions = counted(row["edges"], "transition")
+        if row["examples"]:
+            lines.append(f"{engine}: drew {row['taken']:,} of {transitions} (two threads)")
+        else:
+            lines.append(f"{engine}: walked all {transitions} (one worker)")
     return lines
+
+
+def engine_of(row: Report) -> str:
+    """Return the class that has followed one model in the report of the Hypothesis machine."""
+    return "Minimal" if row["minimal"] else "Disk"
 
 
 def _of_conform(report: Report) -> list[str]:
     """Count the runs, or else show the first finding or error."""
-    backend = f"the {report['backend']} backend"
+    name = report["backend"]
+    backend = "the minimal engine" if name == "minimal" else f"the {name} backend"
     findings = report["findings"]
     if findings:
         first = f"{findings[0]['kind']}: {findings[0]['text']}"

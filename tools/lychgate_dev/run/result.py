@@ -50,14 +50,14 @@ class Result:
         """The three reports on which the table of protocols rests."""
         by_key = {outcome.part.key: outcome.report for outcome in self.outcomes}
         return judge.Reports(
-            tlc=by_key.get("check"), machine=by_key.get("machine"), suite=by_key.get("disk")
+            tlc=by_key.get("check"), machine=by_key.get("machine"), suite=by_key.get("minimal")
         )
 
     @property
     def rows(self) -> list[judge.Row]:
         """The table of protocols, which is empty if `--part` has deselected one of its columns."""
         ran = {outcome.part.key for outcome in self.outcomes}
-        if ran >= {"check", "machine", "disk"}:
+        if ran >= {"check", "machine", "minimal"}:
             return judge.rows(self.reports)
         return []
 
@@ -81,7 +81,7 @@ class Result:
         if incomplete:
             return f"no failure, but {incomplete} of the five protocols only partly checked"
         if self.is_plain:
-            return "all five protocols passed"
+            return "all five protocols passed in the specification and the minimal engine"
         return f"{total} passed"
 
     @property
