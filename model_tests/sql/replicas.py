@@ -79,7 +79,7 @@ def _accepts_connections(path: Path) -> bool:
 
 
 @contextmanager
-def pgbouncer(server: SqlServer, mode: str, size: int = 3) -> Iterator[str]:
+def pgbouncer(server: SqlServer, mode: str, size: int = 3, setting: str = "") -> Iterator[str]:
     """Start PgBouncer in front of a server, and yield the URL that leads through it."""
     program = shutil.which("pgbouncer") or shutil.which("pgbouncer", path="/usr/sbin")
     if program is None:
@@ -90,7 +90,7 @@ def pgbouncer(server: SqlServer, mode: str, size: int = 3) -> Iterator[str]:
         f"[databases]\npostgres = host={where} dbname=postgres user=lychgate\n"
         f"[pgbouncer]\nunix_socket_dir = {where}\nlisten_addr =\nlisten_port = 6432\n"
         f"auth_type = any\npool_mode = {mode}\ndefault_pool_size = {size}\n"
-        "ignore_startup_parameters = extra_float_digits,options\n"
+        f"ignore_startup_parameters = extra_float_digits,options\n{setting}\n"
     )
     settings.chmod(0o644)  # The pooler may run as another user.
     address = Path(where, ".s.PGSQL.6432")

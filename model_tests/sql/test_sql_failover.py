@@ -6,6 +6,7 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
 import pytest
@@ -126,6 +127,46 @@ def test_a_pooler_that_shares_sessions(postgres: SqlServer, size: int) -> None:
     with pgbouncer(postgres, "statement", size) as url:
         with pytest.raises(ConfigError, match="pool_mode = session"):
             Sql(url)
+
+
+def test_a_pooler_that_alternates_between_two_sessions(postgres: SqlServer) -> None:
+    """Two clients that take turns would each seem to have a session of their own."""
+    with pgbouncer(postgres, "transaction", 2, "server_round_robin = 1") as url:
+        with psycopg.connect(url) as first, psycopg.connect(url) as second:
+            first.execute("SELECT 1")
+            second.execute("SELECT 1")
+
+        with pytest.raises(ConfigError, match="pool_mode = session"):
+            Sql(url)
+
+
+def test_a_busy_pooler_that_shares_sessions(postgres: SqlServer) -> None:
+    """An application takes the only session right after our first query, and keeps it for long.
+
+    The pool is then idle again, so a quick response does not prove that a session is our own.
+    """
+    with (
+        ThreadPoolExecutor() as background,
+        pgbouncer(postgres, "transaction", 1, "stats_users = lychgate") as url,
+        psycopg.connect(url, dbname="pgbouncer", autocommit=True) as console,
+        psycopg.connect(url, autocommit=True) as application,
+    ):
+
+        def waiting_clients() -> int:
+            clients = console.execute("SHOW CLIENTS", prepare=False)
+            return sum("waiting" in client for client in clients)
+
+        before = _settings(url)
+        with psycopg.connect(url) as blocker:
+            blocker.execute("SELECT 1")
+            opening = background.submit(Sql, url)
+            _until(lambda: waiting_clients() == 1)
+            background.submit(application.execute, "SELECT pg_sleep(5.5)")
+            _until(lambda: waiting_clients() == 2)
+
+        with pytest.raises(ConfigError, match="pool_mode = session"):
+            opening.result()
+        assert _settings(url) == before
 
 
 def test_a_pooler_in_session_mode(postgres: SqlServer) -> None:

@@ -55,11 +55,11 @@ def silence_limit(deadline: float) -> int:
     return min(3 * math.ceil(deadline), 60)
 
 
-def is_readable(fd: int) -> bool:
-    """Return True if a socket has data or was closed. An idle session has no data."""
+def is_readable(fd: int, wait_s: float = 0.0) -> bool:
+    """Return True if a socket has data or is closed within `wait_s`. An idle one has no data."""
     poll = select.poll()
     poll.register(fd, select.POLLIN)
-    return bool(poll.poll(0))
+    return bool(poll.poll(wait_s * 1000))
 
 
 @dataclass(frozen=True, slots=True, eq=False)
