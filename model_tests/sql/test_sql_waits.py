@@ -18,10 +18,11 @@ from lychgate import Sql, SqlError
 from lychgate.clock import SystemClock
 from lychgate.sql.options import driver_of
 from lychgate.sql.pool import Lane
-from lychgate.sql.schema import apply
+from lychgate.sql.schema import VERSION, apply
 from lychgate.store import Done, NewTask, Slot
 from lychgate_tools.sql_server import SqlServer
 from model_tests.harness.database import (
+    ask,
     connect_as_application,
     do,
     idle_connections,
@@ -134,3 +135,38 @@ def test_an_idle_poll_needs_no_write_lock(sqlite_url: str) -> None:
         backend.add_task("later", 4e9)
         writer.begin(True)
         assert backend.as_store(SystemClock()).claim(SLOT) is None
+
+
+@pytest.mark.timed
+def test_no_session_keeps_waiting_for_the_lock_of_a_backup(mariadb: SqlServer) -> None:
+    """If only the client gave up, each repeated call could leave one more session on the server."""
+    url = mariadb.new_schema()
+    apply(driver_of(url, str))
+
+    with Sql(url, heartbeat_interval=1, stale_threshold=6) as backend:
+        with closing(connect_as_application(url)) as backup:
+            backup.cursor().execute("FLUSH TABLES WITH READ LOCK")
+            with pytest.raises(SqlError, match="another session has locked") as failed:
+                backend.add_task("during")
+            assert failed.value.definite
+
+        backend.add_task("after")
+        assert backend.depth().due == 1
+
+
+def test_a_migration_waits_for_that_of_an_older_release(
+    mariadb: SqlServer, background: ThreadPoolExecutor
+) -> None:
+    """Version 0.5.0 let the server compute the lock's name, with a function that MySQL lacks."""
+    url = mariadb.new_schema()
+    waiting = "SELECT info FROM information_schema.processlist WHERE state = 'User lock'"
+
+    with closing(driver_of(url, str).connect()) as older:
+        older.rows("SELECT GET_LOCK(CONCAT('lychgate-', LEFT(SHA1(DATABASE()), 16)), 60)")
+        migration = background.submit(apply, driver_of(url, str))
+        until(lambda: migration.done() or ask(url, waiting))
+
+        assert not migration.done()
+        [(statement,)] = ask(url, waiting)
+        assert "SHA1" not in statement
+    assert migration.result() == (0, VERSION)
