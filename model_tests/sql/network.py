@@ -13,6 +13,7 @@ from __future__ import annotations
 import ctypes
 import os
 import shutil
+import socket
 import subprocess
 import time
 from collections.abc import Callable, Iterator
@@ -149,6 +150,28 @@ class Network:
         host.run("ip", f"address add {host.address}/24 dev eth0")
         host.run("ip", "link set eth0 up")
         return host
+
+    def add_haproxy(self, settings: list[str]) -> str:
+        """Start HAProxy beside PostgreSQL, and return its URL. `settings` must bind port 5000."""
+        program = shutil.which("haproxy", path=_SEARCH_PATH)
+        if program is None:
+            pytest.skip("HAProxy is not installed; on Debian, run: apt-get install haproxy")
+
+        lines = ["global", "maxconn 20", "user nobody", "listen postgres", *settings]
+        lines.append(f"server primary {_SERVER_ADDRESS}:5432")
+        path = self.server.directory / "haproxy.cfg"
+        path.write_text("\n".join(lines) + "\n")
+
+        def is_listening() -> bool:
+            with socket.socket() as client:
+                return client.connect_ex((_SERVER_ADDRESS, 5000)) == 0
+
+        self._server_host.run("ip", "link set lo up")
+        with self._server_host.entered():
+            proxy = self._cleanup.enter_context(subprocess.Popen([program, "-f", path]))
+            self._cleanup.callback(proxy.kill)
+            wait_until(is_listening, "HAProxy listens")
+        return self.url.replace(_SERVER_ADDRESS, f"{_SERVER_ADDRESS}:5000")
 
     def cut(self, host: Host) -> None:
         """Drop all packets between a host and the server.

@@ -5,6 +5,7 @@ The specification has no connections, so these tests drop the packets of real on
 
 from __future__ import annotations
 
+import re
 import time
 from contextlib import closing
 
@@ -15,6 +16,8 @@ from lychgate.sql.driver import Connection
 from lychgate.sql.options import driver_of
 from lychgate.sql.pool import Lane
 from lychgate.sql.schema import apply
+from model_tests.harness.database import connect_as_application
+from model_tests.harness.paths import ROOT
 from model_tests.sql.network import Network, wait_until
 
 # The server should need 3 s. We stop waiting before the minute that the default options would take.
@@ -72,3 +75,27 @@ def test_an_idle_session_that_expires_takes_no_busy_one_with_it(network: Network
 
         connection_of(Lane.MAIN)
         assert connection_of(Lane.HEARTBEAT) is busy
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("network", ["postgres"], indirect=True)
+def test_haproxy_with_the_settings_of_the_guide_forgets_a_silent_host(network: Network) -> None:
+    """One session is idle. The other has a response under way, so TCP sends it no keepalives."""
+    guide = (ROOT / "docs/how-to/task-queue.md").read_text()
+    [advice] = re.findall("For HAProxy, .*", guide)
+    with_shorter_times = re.sub(r"\d+s`", "1s`", advice)
+    url = network.add_haproxy(re.findall("`(.*?)`", with_shorter_times))
+    host = network.add_host()
+
+    with (
+        host.entered(),
+        closing(connect_as_application(url)),
+        closing(connect_as_application(url)) as busy,
+    ):
+        with closing(connect_as_application(network.local_url)) as blocker:
+            blocker.execute("SELECT pg_advisory_lock(1)")
+            busy.pgconn.send_query(b"SELECT pg_advisory_lock(1)")
+            assert len(network.sessions()) == 2
+            network.cut(host)
+
+        wait_until(lambda: not network.sessions(), "the sessions have ended", PATIENCE_S)
