@@ -7,6 +7,7 @@ import gc
 import signal
 import sys
 import threading
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
 from functools import partial
@@ -17,6 +18,7 @@ from unittest.mock import patch
 import pytest
 
 from lychgate import Disk, Limits, Nil, Queue, Registry, TaskCall, aio
+from lychgate.aio.threads import OsLoopThreads
 from lychgate.testing import Memory
 from model_tests.engine.queue_apps import PATIENCE_S
 
@@ -270,3 +272,30 @@ def test_an_exit_ends_the_program_only_if_a_signal_handler_has_raised_it(
     assert [job["attempts"] for job in jobs] == ([0] if handler else [])
     assert len(memory.list_dead_tasks()) == (0 if handler else 1)
     assert not any(row.claim or row.was_interrupted for row in memory.rows.values())
+
+
+@pytest.mark.parametrize("refused", ["run", "worker-0", "worker-1", "heartbeat"])
+def test_a_worker_that_gets_no_thread_raises_and_can_be_closed(
+    refused: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    """This happens at a container's limit of processes. The log must not blame the store."""
+
+    class Scarce(OsLoopThreads):
+        def start(self, function: Callable[[], None], name: str) -> None:
+            if name == refused:
+                raise RuntimeError("can't start new thread")
+            super().start(function, name)
+
+        call = OsLoopThreads.call_for_long  # A `close` that hangs must not keep pytest alive.
+
+    async def main() -> None:
+        nonlocal refused
+        queue = aio.Queue(Memory(), threads=Scarce())
+        with pytest.raises(RuntimeError, match="new thread"):
+            await queue.run()
+
+        refused = "none"
+        await asyncio.wait_for(queue.close(), PATIENCE_S)
+
+    asyncio.run(main())
+    assert not caplog.records

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from lychgate.clock import Clock
-from lychgate.log import queue_log as log
+from lychgate.queue.outage_log import OutageLog
 from lychgate.stats import Stats
 from lychgate.threads import Threads
 
@@ -30,6 +30,7 @@ class Ticker:
         self._clock = clock
         self._threads = threads
         self._stats = stats
+        self._outage_log = OutageLog("The backend's tick", clock, threads)
         self._state = threads.condition()
         self._has_thread = False
         self._has_changed = False
@@ -62,9 +63,10 @@ class Ticker:
             try:
                 due_at = self._tick(now)
                 pause = PAUSE_S
-            except Exception:
+                self._outage_log.report_success()
+            except Exception as error:
                 if not self._is_closed:
-                    log.exception("The backend's tick failed, and will be repeated.")
+                    self._outage_log.report_failure(error)
                     self._stats.count("queue_store_errors")
                 due_at = now + ERROR_PAUSE_S
                 pause = ERROR_PAUSE_S
