@@ -122,8 +122,8 @@ class Rename(_Logged):
 class Sync(_Logged):
     """A sync that returned success, or the sync of a directory that `failed`.
 
-    `hollow` marks the sync of a directory that follows a failed one, with nothing changed since. On
-    btrfs such a sync makes nothing durable.
+    `may_be_noop` marks the sync of a directory that follows a failed one, with nothing changed
+    since. On btrfs such a sync makes nothing durable.
 
     `span` holds the offsets of the only bytes that it covers, as after a write with O_DSYNC.
     `began` is the length of the log when it was called, if other threads went on while it ran.
@@ -131,7 +131,7 @@ class Sync(_Logged):
 
     scope: Scope
     inode: int
-    hollow: bool = False
+    may_be_noop: bool = False
     span: range | None = None
     began: int | None = None
     failed: bool = False
@@ -423,16 +423,16 @@ class Recorder:
         self,
         scope: Scope,
         inode: int = ROOT,
-        hollow: bool = False,
+        may_be_noop: bool = False,
         span: range | None = None,
         began: int | None = None,
     ) -> None:
         """Record a sync that returned success.
 
-        A `hollow` sync follows a failed one, and may have no effect. `span` limits the sync to a
+        `may_be_noop` says that the sync follows a failed one. `span` limits the sync to a
         range of bytes. `began` is the length of the log at its start, if the log has grown since.
         """
-        self.log.append(Sync(len(self.log), self._call(), scope, inode, hollow, span, began))
+        self.log.append(Sync(len(self.log), self._call(), scope, inode, may_be_noop, span, began))
 
     def directory_sync_failed(self, inode: int) -> None:
         """Record the failed sync of a directory, and leave its effect to the file-system model."""

@@ -51,11 +51,11 @@ class Model:
     """Whether the bytes of a write are durable before its size."""
     torn_prefixes: bool = False
     """Whether a file's last unsynced write may end at any byte, with its data or without."""
-    growth_in_floats: bool = False
+    logs_size_after_writeback: bool = False
     """Whether even growth inside an allocated block enters the journal only after writeback."""
     zero_before_cut: bool = True
     """Whether a truncation zeroes the tail of the last kept block before its size is durable."""
-    cut_is_whole: bool = False
+    atomic_truncate: bool = False
     """Whether the bytes that a truncation changes, and later ones, appear only together with it."""
     split_cross_rename: bool = False
     """Whether a rename between directories is two independent steps."""
@@ -65,7 +65,7 @@ class Model:
     """Whether such a rename waits only for the size of the file, whose bytes may still be NULs."""
     unit: int = BLOCK_BYTES
     lying_flush: bool = False
-    hollow_syncs: bool = False
+    noop_fsync_after_error: bool = False
     """Whether the sync of a directory may return 0 and do nothing, after one that failed."""
 
     def durable_from(self, sync: Sync, log: Sequence[MicroOp]) -> int | None:
@@ -73,13 +73,14 @@ class Model:
 
         Once the sync of a directory has really failed, ext4, XFS and Btrfs accept no change. So a
         crash may lose the directory's names only until the next change in the log. For the same
-        reason, a sync cannot have been `hollow` (successful but void) if a change follows it.
+        reason, a sync cannot have been a no-op if a change follows it.
         """
         if self.lying_flush:
             return None
         if sync.failed:
             return _after_next_change(log, sync.index)
-        if sync.hollow and self.hollow_syncs and _after_next_change(log, sync.index) is None:
+        may_be_noop = sync.may_be_noop and self.noop_fsync_after_error
+        if may_be_noop and _after_next_change(log, sync.index) is None:
             return None
         return sync.index + 1  # A moment is a length of the log, so this is just after the sync.
 
@@ -98,7 +99,7 @@ PORTABLE = Model(
     torn_prefixes=True,
     split_cross_rename=True,
     zero_before_cut=False,
-    hollow_syncs=True,
+    noop_fsync_after_error=True,
 )
 
 MODELS: dict[str, Model] = {
@@ -110,17 +111,17 @@ MODELS: dict[str, Model] = {
         # Before a rename over an existing file, ext4 allocates the blocks of the new file
         # (auto_da_alloc), but it need not write them.
         Model("ext4", Order.JOURNAL, replace_allocates=True),
-        Model("xfs", Order.DEPENDENCY, data_before_size=True, growth_in_floats=True),
+        Model("xfs", Order.DEPENDENCY, data_before_size=True, logs_size_after_writeback=True),
         Model(
             "btrfs",
             Order.OBJECT,
             data_before_size=True,
-            growth_in_floats=True,
+            logs_size_after_writeback=True,
             zero_before_cut=False,  # We measured that growing the file again shows the old tail.
-            cut_is_whole=True,
+            atomic_truncate=True,
             split_cross_rename=True,
             replace_flushes=True,
-            hollow_syncs=True,
+            noop_fsync_after_error=True,
         ),
         Model("process-kill", Order.ALL),
         Model("prefix", Order.PREFIX),

@@ -211,7 +211,7 @@ def _floating(replay: Replayer, model: Model) -> Iterator[int]:
             allocated = round_up(synced_sizes[op.inode], BLOCK_BYTES)
             is_by_write = op.growth in (Growth.IN, Growth.NEW)
             has_block = op.growth is Growth.IN and op.before <= allocated
-            if is_by_write and (model.growth_in_floats or not has_block):
+            if is_by_write and (model.logs_size_after_writeback or not has_block):
                 yield replay.issued(op.index)  # The count of earlier changes is this one's number.
 
 
@@ -257,7 +257,7 @@ def _size_rules(
         for page, write in pages.items():
             if write.freed or model.zero_before_cut:
                 yield number, page
-            if write.freed or model.cut_is_whole:
+            if write.freed or model.atomic_truncate:
                 yield page, number
     elif model.data_before_size:
         for page in pages:

@@ -92,7 +92,7 @@ class Dialect:
     """A statement that waits until no other transaction changes the dead tasks."""
     returning: bool = True
     """Whether an INSERT can return rows."""
-    changes_in_with: bool = False
+    has_writable_ctes: bool = False
     """Whether one statement can make several changes, in a WITH clause."""
     is_embedded: bool = False
     """If this is set, one connection writes at a time, and none may be open during a fork."""

@@ -189,7 +189,7 @@ class SqlStore:
         store_outcome = self._ending(claim, outcome)
         slot = claim.slot
         # PostgreSQL can delete one task and claim the next in a single round trip.
-        is_one_statement = isinstance(outcome, Done) and self._dialect.changes_in_with
+        is_one_statement = isinstance(outcome, Done) and self._dialect.has_writable_ctes
 
         def work(db: Connection) -> tuple[bool, list[TaskRow]]:
             if is_one_statement:
