@@ -8,7 +8,10 @@ from pathlib import Path
 
 import pytest
 
+from lychgate_tools.tlc.output import TlcVerdict, TraceState
 from lychgate_tools.tlc.spec_dir import own_spec
+from lychgate_tools.tlc.values import parse_state
+from lychgate_tools.traces import from_tlc, terminal
 from lychgate_tools.traces.trace import Difference
 from model_tests.harness.programs import main
 
@@ -89,3 +92,33 @@ def test_a_specification_that_a_reader_has_edited_gets_its_page(
     html = page.read_text("utf-8")
     assert "Write SetFlag ClearFlag" in buttons(page) and " ".join(words) in html
     assert ('<svg class="files"' in html) == has_pictures
+
+
+def _drawn(model: str, verdict: TlcVerdict) -> str:
+    trace = from_tlc.trace_of(own_spec().model(model), verdict)
+    return terminal.text(trace, 100, False)
+
+
+def _state(action: str, variables: str) -> TraceState:
+    return TraceState(action, "", parse_state(variables))
+
+
+@pytest.mark.parametrize("model", ["AtomicReplace", "DeadLetterAlone"])
+def test_a_trace_that_ends_in_an_error_names_no_violation(model: str) -> None:
+    """TLC 2.19 prints a trace after a failed Assert. TLC 2.15 does not, so we write the verdict."""
+    error = "The first argument of Assert evaluated to FALSE"
+    states = (_state("Initial predicate", "n = 0"), _state("Count", "n = 1"))
+    text = _drawn(model, TlcVerdict("error", kind="evaluation", detail=error, trace=states))
+    assert error in text and "violated" not in text
+
+
+def test_a_file_that_never_changes_is_drawn() -> None:
+    """The index is deleted. Only the rows that stay behind explain why that is a bug."""
+    empty = "[mem |-> <<>>, disk |-> {<< <<>> >>}]"
+    both = "[index |-> 1, rows |-> 2]"
+    rest = f"ino |-> <<{empty}, {empty}>>, dirs |-> {{{both}}}, fd |-> [f |-> 0], lk |-> {{}}"
+    states = (
+        _state("Initial predicate", f"fs = [dir |-> {both}, {rest}]"),
+        _state("Delete", f"fs = [dir |-> [index |-> 0, rows |-> 2], {rest}]"),
+    )
+    assert "rows: [" in _drawn("AtomicReplace", TlcVerdict("violates", "Whole", trace=states))
