@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from lychgate_tools.tlc.spec_dir import Spec, nearby_spec, own_spec
+from lychgate_tools.tlc.spec_dir import Spec, TlcModel, nearby_spec, own_spec
 from lychgate_tools.ui import UserError
 
 
@@ -91,3 +91,36 @@ def test_a_model_without_our_sentence_must_hold(tmp_path: Path, comment: str, ab
     (tmp_path / "Log.cfg").write_text(f"{comment}INIT Init NEXT Next INVARIANT NoLoss")
     [model] = Spec(tmp_path).models()
     assert (model.expect, model.is_large, model.about) == ("ok", False, about)
+
+
+def _model_with(comment: str, folder: Path) -> TlcModel:
+    (folder / "Log.tla").touch()
+    (folder / "Log.cfg").write_text(f"{comment}\nINIT Init NEXT Next INVARIANT NoLoss")
+    return Spec(folder).model("Log")
+
+
+@pytest.mark.parametrize(
+    "comment",
+    [
+        r"\* This model violtes NoLoss.",
+        r"\* This model violate NoLoss. It has no fsync.",
+        r"\* This model violates: NoLoss",
+        r"\* The model violates NoLoss.",
+        r"\* Thsi lagre modle hodls.",
+        r"\* This model holds, because it has an fsync.",
+        r"\* THIS MODEL HOLDS",
+        "(* This model violates NoLoss. *)",
+    ],
+)
+def test_a_misspelt_expectation_is_refused(tmp_path: Path, comment: str) -> None:
+    with pytest.raises(UserError, match="Log.cfg looks misspelt"):
+        _model_with(comment, tmp_path)
+
+
+def test_an_expectation_needs_no_capital_and_no_full_stop(tmp_path: Path) -> None:
+    assert _model_with(r"\* this model violates NoLoss", tmp_path).expect == "violates NoLoss"
+
+
+@pytest.mark.parametrize("rest", ["checks NoLoss", "validates NoLoss", "holds two workers"])
+def test_another_sentence_about_the_model_is_no_expectation(tmp_path: Path, rest: str) -> None:
+    assert _model_with(rf"\* This model {rest}.", tmp_path).is_plain
