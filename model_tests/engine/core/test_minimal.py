@@ -11,6 +11,7 @@ from contextlib import closing
 from pathlib import Path
 from textwrap import dedent
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -40,6 +41,20 @@ def test_it_and_disk_leave_each_other_alone(tmp_path: Path) -> None:
         with closing(engine(str(tmp_path), "p-")) as store:
             assert store.pending_tasks() == [("waiting", engine.__name__, None)]
             assert store.remove_dead_tasks(["Minimal", "Disk"]) == 1
+
+
+@pytest.mark.parametrize("error", [FileNotFoundError, PermissionError])
+def test_it_needs_no_boot_id(
+    error: type[OSError], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A Mac has no /proc, and a sandbox may forbid it."""
+    monkeypatch.setattr("lychgate.core.posix.open", Mock(side_effect=error), raising=False)
+    for task_id in "ab":
+        with closing(Minimal(str(tmp_path))) as store:
+            store.add_dead_task(task_id, None, KeyError(), "Send", 1)
+
+    with closing(Minimal(str(tmp_path))) as store:
+        assert store.remove_dead_tasks(["a", "b"]) == 2
 
 
 def test_what_cannot_be_read_back_is_refused(tmp_path: Path) -> None:
