@@ -39,7 +39,6 @@ TOOLS = (
     "uniq",
     "cut",
     "sed",
-    "wc",
 )
 
 
@@ -243,6 +242,17 @@ def test_python_can_be_named(place: Path) -> None:
 def test_scripts_parse(name: str) -> None:
     done = subprocess.run(["bash", "-n", str(ROOT / name)], capture_output=True, check=False)
     assert done.returncode == 0, done.stderr
+
+
+@pytest.mark.skipif(shutil.which("git") is None, reason="git is not installed")
+def test_a_script_starts_after_a_checkout_by_git_for_windows(place: Path) -> None:
+    for name in ("run", ".gitattributes"):
+        shutil.copy(ROOT / name, place)
+    for words in (["init"], ["add", "."], ["checkout-index", "--all", "--prefix=clone/"]):
+        command = ["git", "-c", "core.autocrlf=true", *words]
+        subprocess.run(command, cwd=place, env={"PATH": os.environ["PATH"]}, check=True)
+
+    assert subprocess.check_output([place / "clone" / "run", "--help"]).startswith(b"usage:")
 
 
 def _test(place: Path, words: list[str], **variables: str) -> tuple[int, list[str]]:
