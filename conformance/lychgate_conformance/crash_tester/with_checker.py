@@ -225,8 +225,11 @@ class _CheckerSearch:
 
     def _shrunk_example(self, kind: str, cuts: list[Cut]) -> Blame:
         """Shrink the simplest of the states that the checker rejects with one kind of message."""
+        # We prefer a state that a kill leaves, because kills are far more common than power cuts.
+        candidates = [cut for cut in cuts if cut.loses_nothing] or cuts
+
         # A simple state has no torn write, comes early, and loses little.
-        simplest = min(cuts, key=lambda cut: (cut.tear is not None, cut.at, len(cut.lost)))
+        simplest = min(candidates, key=lambda cut: (cut.tear is not None, cut.at, len(cut.lost)))
 
         # We ask once more, without the cache, so that a flaky checker does not cause a finding.
         if not self.checker.problem(self.question(simplest)):
