@@ -84,7 +84,7 @@ class Model:
         self.edges = [[self._edge(*edge) for edge in outgoing] for outgoing in self.graph.edges]
         """The steps that each state allows, including those that change nothing."""
 
-        # A breadth-first search finds the last state and edge of a shortest way to each state.
+        # A breadth-first search finds the last state and edge of a shortest path to each state.
         self._reached_by: dict[int, tuple[int, Edge]] = {}
         self.states = [self.initial]
         """The states, in the order of their distance from the initial one."""
@@ -107,13 +107,13 @@ class Model:
         """Return the steps that the specification allows for a rule in a state."""
         return [edge for edge in self.edges[state] if edge.rule == rule]
 
-    def way_to(self, state: int) -> list[Edge]:
-        """Return a shortest way from the initial state."""
-        way = []
+    def path_to(self, state: int) -> list[Edge]:
+        """Return a shortest path from the initial state."""
+        path = []
         while state != self.initial:
             state, edge = self._reached_by[state]
-            way.append(edge)
-        return way[::-1]
+            path.append(edge)
+        return path[::-1]
 
     def _edge(self, label: str, target: int) -> Edge:
         rule, arguments = self._call(label)
@@ -192,15 +192,15 @@ def action(method: Rule) -> Rule:
 
 
 @st.composite
-def _ways(draw: st.DrawFn) -> list[Edge]:
-    """Draw an action, a state that allows it, and the way through that state and that action."""
-    # This limit seldom cuts a way short, but it lets Hypothesis shrink one to the step that fails.
+def _paths(draw: st.DrawFn) -> list[Edge]:
+    """Draw an action, a state that allows it, and the path through that state and that action."""
+    # This limit seldom cuts a path short, but it lets Hypothesis shrink one to the step that fails.
     limit = draw(st.sampled_from(range(1000)))
     model: Model = draw(st.runner()).model
     rule = draw(st.sampled_from(list(model.states_by_rule)))
     state = draw(st.sampled_from(model.states_by_rule[rule]))
     last = draw(st.sampled_from(model.allowed(state, rule)))
-    return [*model.way_to(state), last][:limit]
+    return [*model.path_to(state), last][:limit]
 
 
 class SpecMachine(stateful.RuleBasedStateMachine):
@@ -218,13 +218,13 @@ class SpecMachine(stateful.RuleBasedStateMachine):
     def set_up(self) -> None:
         """Build the real code in the initial state, and tell `clean_up` how to end it."""
 
-    @stateful.initialize(random=st.randoms(), way=_ways())
-    def start_with(self, random: Random, way: list[Edge]) -> None:
+    @stateful.initialize(random=st.randoms(), path=_paths())
+    def start_with(self, random: Random, path: list[Edge]) -> None:
         """Begin deep in the graph. Random rules alone crash so often that they get nowhere."""
         self.random = random
         self._seed_of_checks = random.getrandbits(16)
         self.set_up()
-        for edge in way:
+        for edge in path:
             self.take(edge)
             self.check()
 

@@ -74,14 +74,14 @@ def _first_difference(
     """Replay a failed path with all invariants, and return the earliest step that differs.
 
     The walk checks no invariants after an edge that it knows, so it may notice a bug many steps
-    too late. The shortest way to the step that differs often fails too, and is easier to read.
+    too late. The shortest path to the step that differs often fails too, and is easier to read.
     """
     found = follow(machine(model), found.steps, Random(seed)) or found
     if len(found.steps) < 2:
         return found
 
     *_, previous, last = found.steps
-    shortest = [*model.way_to(previous.target), last]
+    shortest = [*model.path_to(previous.target), last]
     return follow(machine(model), shortest, Random(seed)) or found
 
 
@@ -93,7 +93,7 @@ def follow(
     The invariants are checked after each step that is not yet in `checked`.
     """
     try:
-        machine.start_with(random=random, way=[])
+        machine.start_with(random=random, path=[])
         machine.check()
         for edge in path:
             machine.take(edge)
@@ -124,7 +124,7 @@ def paths(model: Model) -> Iterator[list[Edge]]:
 
 def _path_through(model: Model, state: int, untried: list[list[Edge]]) -> list[Edge]:
     """Return a path to `state` that goes on along new edges, which it removes from `untried`."""
-    path = model.way_to(state)
+    path = model.path_to(state)
     length_max = len(path) + STEPS_MAX
     while len(path) < length_max:
         detour = _detour(model, state, untried)
@@ -141,17 +141,17 @@ def _path_through(model: Model, state: int, untried: list[list[Edge]]) -> list[E
 
 
 def _detour(model: Model, state: int, untried: list[list[Edge]]) -> list[Edge] | None:
-    """Return a shortest way to a state that has untried edges, or None if there is none near."""
-    ways: dict[int, list[Edge]] = {state: []}
+    """Return a shortest path to a state that has untried edges, or None if there is none near."""
+    shortest_paths: dict[int, list[Edge]] = {state: []}
     found = [state]
     for near in found:  # The list grows meanwhile, which makes this a breadth-first search.
         if untried[near]:
-            return ways[near]
-        if len(ways[near]) >= DETOUR_MAX:
+            return shortest_paths[near]
+        if len(shortest_paths[near]) >= DETOUR_MAX:
             continue
         for edge in model.edges[near]:
-            if edge.target not in ways:
-                ways[edge.target] = [*ways[near], edge]
+            if edge.target not in shortest_paths:
+                shortest_paths[edge.target] = [*shortest_paths[near], edge]
                 found.append(edge.target)
     return None
 
