@@ -143,7 +143,7 @@ def test_a_counterexample_shows_where_it_differs(switch: Switch) -> None:
     steps = found.counterexample.steps
     assert f"`{model.expect.removeprefix('violates ')}` is violated" in steps[-1].violation
     assert any(step.is_shown and step.difference is not Difference.SAME for step in steps)
-    if model.expect in ("violates NoLoss", "violates RemovalStays"):
+    if model.expect in ("violates NoLoss", "violates RemovalIsDurable"):
         assert any(survivor.is_bad for survivor in steps[-1].files[0].disk)
 
 

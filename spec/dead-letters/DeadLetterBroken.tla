@@ -37,7 +37,7 @@ WithoutFlagForRename == [Omit({"SetFlag"}) EXCEPT !.add = Add]
 
 \* An fsync of the directory repairs what a kill leaves, but not what a failed fsync leaves.
 HealByFsyncDir == AddIs(<<"Lock", "ReadFlag", "FsyncDir">> \o AppendSteps)
-ReleaseFirst   == AddIs(<<"Release">> \o Except(Add, {"Release"}))
+RemoveFirst    == AddIs(<<"RemoveFromWal">> \o Except(Add, {"RemoveFromWal"}))
 
 \* No worker ever takes the log of a dead one.
 TakeOverNothing(p) == /\ Do(p, "TakeOver") /\ up' = up \cup {WorkerOf(p)}
@@ -48,7 +48,7 @@ NeverAdopts(w, ts) == FALSE
 TakeOverAll(p) == /\ Do(p, "TakeOver") /\ Move(TasksAt({"orphaned"} \cup Workers), WorkerOf(p))
                   /\ up' = up \cup {WorkerOf(p)} /\ UNCHANGED <<files, locks, deleted>>
 
-\* These two designs keep NoLoss and RemovalStays at every moment, and are still of no use.
+\* These two designs keep NoLoss and RemovalIsDurable at every moment, and are still of no use.
 \* A later compaction brings back the records that an earlier one has removed.
 CopyRevives(p) ==
   /\ Do(p, "Copy")

@@ -13,14 +13,14 @@ EXTENDS DeadLetter
 \* The caller has passed or skipped the step `done`, and has not yet taken the step `ahead`.
 Between(p, done, ahead) == ~Has(p, done) /\ Has(p, ahead)
 \* An fsync of the live file would make it durable.
-Healthy == ~spoiled /\ old = {}
+Healthy == ~fsyncFailed /\ old = {}
 
 LockHasOneHolder == /\ \A p \in Callers : Inside(p) <=> p \in flock
                     /\ \A p, q \in flock : p = q
 
 JobFitsProgram == \A p \in Callers :
-  /\ job[p].add # {} <=> Has(p, "Release")
-  /\ job[p].drop # {} => Has(p, "Unlock") /\ ~Has(p, "Release") /\ ~Has(p, "TakeOver")
+  /\ job[p].add # {} <=> Has(p, "RemoveFromWal")
+  /\ job[p].drop # {} => Has(p, "Unlock") /\ ~Has(p, "RemoveFromWal") /\ ~Has(p, "TakeOver")
 
 \* So no caller writes a task that has left the WAL.
 AdderOwnsTask == \A p \in Callers : \A t \in job[p].add :
@@ -34,7 +34,7 @@ FlagTellsTruth ==
   /\ ~dirty => Healthy
   /\ \A p \in Callers :
        /\ At(p, "Rename") \/ At(p, "FsyncDir") \/ At(p, "Fsync") => dirty
-       /\ At(p, "FsyncDir") => ~spoiled
+       /\ At(p, "FsyncDir") => ~fsyncFailed
        /\ Between(p, "FsyncDir", "ClearFlag") => Healthy
 
 CopyIsFaithful == \A p \in Callers :
@@ -45,7 +45,7 @@ AddProgresses == \A p \in Callers : \A t \in job[p].add :
   /\ At(p, "Copy") => dirty
   /\ At(p, "Write") => ~live.torn
   /\ Between(p, "Write", "Fsync") => t \in live.recs
-  /\ Between(p, "Fsync", "Release") => t \in deleted \/ Durable(t)
+  /\ Between(p, "Fsync", "RemoveFromWal") => t \in deleted \/ Durable(t)
 
 RemovalProgresses == \A p \in Callers : \A t \in job[p].drop :
   /\ ~Has(p, "Rename") => t \notin live.recs
@@ -65,10 +65,10 @@ AnyInductiveState ==
   /\ flock \in SUBSET Callers /\ LockHasOneHolder
   /\ job \in [Callers -> AnyJob] /\ JobFitsProgram
   /\ wal \in [Tasks -> Workers \cup Places] /\ AdderOwnsTask
-  /\ spoiled \in BOOLEAN /\ dirty \in BOOLEAN /\ old \in SUBSET File /\ FlagTellsTruth
+  /\ fsyncFailed \in BOOLEAN /\ dirty \in BOOLEAN /\ old \in SUBSET File /\ FlagTellsTruth
   /\ live \in File /\ disk \in SUBSET File /\ DiskLagsBehind
   /\ copy \in IF \E p \in Callers : Between(p, "Copy", "Rename")
-              THEN [file : {Cut(f) : f \in File}, synced : BOOLEAN] ELSE {NoCopy}
+              THEN [file : {Truncated(f) : f \in File}, synced : BOOLEAN] ELSE {NoCopy}
   /\ deleted \in SUBSET Tasks /\ up \in SUBSET Workers
   /\ CopyIsFaithful /\ AddProgresses /\ RemovalProgresses /\ NoLoss
 =============================================================================================

@@ -23,37 +23,37 @@ Kept(p) == IF job[p].drop = {} THEN SubSeq(Cells, 1, Disk!Whole(Cells))
            ELSE Disk!LinesOf(SelectSeq(Disk!RecordsOf(Cells), LAMBDA t : t \notin job[p].drop))
 
 \* Each of these is the file system after the system calls of one step.
-Truncated       == Closed(Disk!FsTruncate(Opened("live"), "fd", Disk!Whole(Cells)))
-Appended(cells) == Closed(Disk!FsAppend(Opened("live"), "fd", cells))
-Synced(name)    == Closed(Disk!FsSync(Opened(name), "fd"))
-Copied(p)       == Closed(Disk!FsAppend(NewCopy, "fd", Kept(p)))
+AfterTruncate      == Closed(Disk!FsTruncate(Opened("live"), "fd", Disk!Whole(Cells)))
+AfterAppend(cells) == Closed(Disk!FsAppend(Opened("live"), "fd", cells))
+AfterSync(name)    == Closed(Disk!FsSync(Opened(name), "fd"))
+AfterCopy(p)       == Closed(Disk!FsAppend(NewCopy, "fd", Kept(p)))
 
 \* THE STEPS.  Each has a definition of its own, because TLC names a step in a trace after that.
 Gives(after) == fs' = after /\ UNCHANGED faults
 
-DiskRepair(p)    == Repair(p)    /\ Gives(Truncated)
-DiskWrite(p)     == Write(p)     /\ Gives(Appended(LineOf(p)))
-DiskFsync(p)     == Fsync(p)     /\ Gives(Synced("live"))
-DiskCopy(p)      == Copy(p)      /\ Gives(IF Has(p, "Rename")' THEN Copied(p) ELSE fs)
-DiskFsyncCopy(p) == FsyncCopy(p) /\ Gives(Synced("copy"))
+DiskRepair(p)    == Repair(p)    /\ Gives(AfterTruncate)
+DiskWrite(p)     == Write(p)     /\ Gives(AfterAppend(LineOf(p)))
+DiskFsync(p)     == Fsync(p)     /\ Gives(AfterSync("live"))
+DiskCopy(p)      == Copy(p)      /\ Gives(IF Has(p, "Rename")' THEN AfterCopy(p) ELSE fs)
+DiskFsyncCopy(p) == FsyncCopy(p) /\ Gives(AfterSync("copy"))
 DiskRename(p)    == Rename(p)    /\ Gives(Disk!FsRename(fs, "copy", "live"))
 DiskFsyncDir(p)  == FsyncDir(p)  /\ Gives(Disk!FsSyncDir(fs))
 
-DiskLock(p)       == Lock(p)       /\ Gives(fs)
-DiskUnlock(p)     == Unlock(p)     /\ Gives(fs)
-DiskReadFlag(p)   == ReadFlag(p)   /\ Gives(fs)
-DiskSetFlag(p)    == SetFlag(p)    /\ Gives(fs)
-DiskClearFlag(p)  == ClearFlag(p)  /\ Gives(fs)
-DiskRelease(p)    == Release(p)    /\ Gives(fs)
-DiskTakeOver(p)   == TakeOver(p)   /\ Gives(fs)
-DiskStart(p)      == Start(p)      /\ Gives(fs)
-DiskEnqueue(w, t) == Enqueue(w, t) /\ Gives(fs)
-DiskGiveUp(p, t)  == GiveUp(p, t)  /\ Gives(fs)
-DiskDelete(p, t)  == Delete(p, t)  /\ Gives(fs)
+DiskLock(p)          == Lock(p)          /\ Gives(fs)
+DiskUnlock(p)        == Unlock(p)        /\ Gives(fs)
+DiskReadFlag(p)      == ReadFlag(p)      /\ Gives(fs)
+DiskSetFlag(p)       == SetFlag(p)       /\ Gives(fs)
+DiskClearFlag(p)     == ClearFlag(p)     /\ Gives(fs)
+DiskRemoveFromWal(p) == RemoveFromWal(p) /\ Gives(fs)
+DiskTakeOver(p)      == TakeOver(p)      /\ Gives(fs)
+DiskStart(p)         == Start(p)         /\ Gives(fs)
+DiskEnqueue(w, t)    == Enqueue(w, t)    /\ Gives(fs)
+DiskGiveUp(p, t)     == GiveUp(p, t)     /\ Gives(fs)
+DiskDelete(p, t)     == Delete(p, t)     /\ Gives(fs)
 
-\* THE FAULTS.  One caller is enough, since OneAtATime is proved, so nobody times out or adopts.
+\* THE FAULTS.  One caller is enough, as MutualExclusion is proved, so nobody times out or adopts.
 MayGive(outcomes) == faults < MaxFaults /\ faults' = faults + 1 /\ fs' \in outcomes
-HalfWritten(p)    == Appended(<<Head(LineOf(p))>>)
+HalfWritten(p)    == AfterAppend(<<Head(LineOf(p))>>)
 NotSynced         == {Closed(after) : after \in Disk!FsSyncFails(Opened("live"), "fd")}
 
 DiskKill(p)        == Kill(WorkerOf(p)) /\ MayGive({fs})
@@ -66,7 +66,7 @@ DiskPowerCut       == MayGive(Disk!FsHostCrashes(fs)) /\ PowerCut(AsFile(Cells')
 \* Btrfs may take a line back when its fsync fails.  DeadLetter has no such step, so TLC checks
 \* the guarantees once more with it.
 DiskFsyncReverts(p) == /\ At(p, "Fsync") /\ MayGive(NotSynced) /\ Raise(p)
-                       /\ live' = AsFile(Cells') /\ live' # live /\ spoiled' = TRUE
+                       /\ live' = AsFile(Cells') /\ live' # live /\ fsyncFailed' = TRUE
                        /\ UNCHANGED <<wal, disk, old, copy, locks, up, deleted>>
 
 DiskInit == Init /\ fs = Disk!FsEmpty /\ faults = 0
@@ -74,7 +74,7 @@ DiskNext == \E p \in Callers :
   \/ DiskRepair(p) \/ DiskWrite(p) \/ DiskFsync(p)
   \/ DiskCopy(p) \/ DiskFsyncCopy(p) \/ DiskRename(p) \/ DiskFsyncDir(p)
   \/ DiskLock(p) \/ DiskUnlock(p) \/ DiskReadFlag(p) \/ DiskSetFlag(p) \/ DiskClearFlag(p)
-  \/ DiskRelease(p) \/ DiskTakeOver(p) \/ DiskStart(p)
+  \/ DiskRemoveFromWal(p) \/ DiskTakeOver(p) \/ DiskStart(p)
   \/ \E t \in Tasks : DiskEnqueue(WorkerOf(p), t) \/ DiskGiveUp(p, t) \/ DiskDelete(p, t)
   \/ DiskKill(p) \/ DiskKillInWrite(p) \/ DiskWriteFails(p) \/ DiskCallFails(p)
   \/ DiskFsyncFails(p) \/ DiskFsyncReverts(p) \/ DiskPowerCut

@@ -29,8 +29,8 @@ Flush == <<"Fsync">>
 \* A directory is a set of files, and a file is a set of tasks.  Programs see the members in `now`.
 \* A power cut keeps every member of `least`, and may keep or lose each other member of `most`.
 Stable(s) == [now |-> s, least |-> s, most |-> s]
-Plus(set, s) == [set EXCEPT !.now = @ \cup s, !.most = @ \cup s]
-Minus(set, s) == [set EXCEPT !.now = @ \ s, !.least = @ \ s]
+With(set, s) == [set EXCEPT !.now = @ \cup s, !.most = @ \cup s]
+Without(set, s) == [set EXCEPT !.now = @ \ s, !.least = @ \ s]
 Outcomes(set) == {set.least \cup s : s \in SUBSET set.most}
 
 VARIABLES
@@ -54,7 +54,7 @@ Fresh == [todo    |-> << >>,  \* the steps that the current call has left
           held    |-> << >>,  \* its files, of which the last one takes the appends
           waiting |-> {},     \* its tasks
           stale   |-> TRUE,   \* whether the next call must begin with a rewrite
-          flaw    |-> "none", \* what a failure has done to its log: "torn" or "spoiled"
+          flaw    |-> "none", \* what a failure has done to its log: "torn" or "fsyncFailed"
           removed |-> {}]     \* history: its removals since its last sync
 
 Init == /\ dir = Stable({}) /\ file = [f \in Files |-> Stable({})]
@@ -131,15 +131,15 @@ ToLog(w, content) == /\ file' = IF me[w].flaw = "torn" THEN file
                      /\ UNCHANGED dir
 IsReachable(f) == f \in dir.now  \* The port makes the fsync of a deleted file fail.
 Persist(w) == /\ IsReachable(LogOf(w)) /\ UNCHANGED dir
-              /\ file' = IF me[w].flaw = "spoiled" THEN file
+              /\ file' = IF me[w].flaw = "fsyncFailed" THEN file
                          ELSE [file EXCEPT ![LogOf(w)] = Stable(@.now)]
 Write(w) ==
   LET tasks == me[w].job.tasks
   IN  /\ At(w, "Write")
       /\ IF me[w].job.call = "add"
-         THEN /\ ToLog(w, Plus(file[LogOf(w)], tasks))
+         THEN /\ ToLog(w, With(file[LogOf(w)], tasks))
               /\ Do(w, [me[w] EXCEPT !.waiting = @ \cup tasks])
-         ELSE /\ ToLog(w, Minus(file[LogOf(w)], tasks))
+         ELSE /\ ToLog(w, Without(file[LogOf(w)], tasks))
               /\ Do(w, [me[w] EXCEPT !.waiting = @ \ tasks, !.removed = @ \cup tasks])
 Fsync(w) == At(w, "Fsync") /\ Persist(w) /\ Do(w, me[w])
 
@@ -147,21 +147,21 @@ Fsync(w) == At(w, "Fsync") /\ Persist(w) /\ Do(w, me[w])
 CanLock(f) == IsOrphan(f)
 Create(w) == /\ At(w, "Create") /\ Unused # {}
              /\ LET f == CHOOSE f \in Unused : \A g \in Unused : f <= g
-                IN  /\ dir' = Plus(dir, {f}) /\ file' = [file EXCEPT ![f] = Stable({})]
+                IN  /\ dir' = With(dir, {f}) /\ file' = [file EXCEPT ![f] = Stable({})]
                     /\ Do(w, [me[w] EXCEPT !.new = f])
 Own(w) == /\ At(w, "Own") /\ UNCHANGED stored
           /\ IF CanLock(me[w].new)
              THEN Do(w, [me[w] EXCEPT !.new = 0, !.held = Append(@, me[w].new), !.flaw = "none"])
              ELSE /\ Becomes(w, [me[w] EXCEPT !.new = 0, !.todo = <<"Create">> \o @])
                   /\ UNCHANGED <<faults, History>>
-Copy(w) == At(w, "Copy") /\ ToLog(w, Plus(file[LogOf(w)], me[w].waiting)) /\ Do(w, me[w])
+Copy(w) == At(w, "Copy") /\ ToLog(w, With(file[LogOf(w)], me[w].waiting)) /\ Do(w, me[w])
 FsyncCopy(w) == At(w, "FsyncCopy") /\ Persist(w) /\ Do(w, me[w])
 PersistNames == /\ dir' = Stable(dir.now)  \* The model forgets the files that cannot come back.
                 /\ file' = [f \in Files |-> IF f \in dir.now THEN file[f] ELSE Stable({})]
 FsyncName(w) == At(w, "FsyncName") /\ PersistNames /\ Do(w, me[w])
 
 \* 3. DELETION.  A worker unlinks a file while it still has the lock, and closes it afterwards.
-Drop(w, f) == /\ dir' = Minus(dir, {f}) /\ UNCHANGED file
+Drop(w, f) == /\ dir' = Without(dir, {f}) /\ UNCHANGED file
               /\ Do(w, [me[w] EXCEPT !.held = Lacking(@, f)])
 Unlink(w) == At(w, "Unlink") /\ Drop(w, me[w].held[Len(me[w].held) - 1])
 FsyncDeletion(w) == At(w, "FsyncDeletion") /\ PersistNames /\ Do(w, me[w])
@@ -175,7 +175,7 @@ Claim(w) ==
      THEN LET steps == IF Inherited(w) = {} THEN Lacking(Adoption, "Merge") ELSE Adoption
           IN  Do(w, [me[w] EXCEPT !.todo = @ \o IfStale(w, FALSE) \o steps, !.stale = FALSE])
      ELSE Becomes(w, AfterCall(me[w])) /\ UNCHANGED <<faults, History>>
-Merge(w) == At(w, "Merge") /\ ToLog(w, Plus(file[LogOf(w)], Inherited(w))) /\ Do(w, me[w])
+Merge(w) == At(w, "Merge") /\ ToLog(w, With(file[LogOf(w)], Inherited(w))) /\ Do(w, me[w])
 TakeIn(w) == [me[w] EXCEPT !.waiting = @ \cup Inherited(w), !.held = <<me[w].job.orphan>> \o @,
                            !.job.orphan = 0]
 FsyncMerge(w) == At(w, "FsyncMerge") /\ Persist(w) /\ Do(w, TakeIn(w))
@@ -186,11 +186,11 @@ Happens(name) == name \in Faults /\ faults < MaxFaults /\ faults' = faults + 1
 InTwoFiles(w) == {t \in Tasks : \E f \in LockedBy(w) \cap dir.most : \E g \in dir.most \ {f} :
                                   t \in file[f].most \cap file[g].most}
 Damage(step) == CASE step \in {"Write", "Copy", "Merge"} -> "torn"
-                  [] step \in {"Fsync", "FsyncCopy", "FsyncMerge"} -> "spoiled"
+                  [] step \in {"Fsync", "FsyncCopy", "FsyncMerge"} -> "fsyncFailed"
                   [] OTHER -> "none"
 \* A full disk and a deleted log make a call fail, which does not count as a further fault.
 MustFail(w) == \/ At(w, "Create") /\ Unused = {}
-               \/ Damage(Head(me[w].todo)) = "spoiled" /\ ~IsReachable(LogOf(w))
+               \/ Damage(Head(me[w].todo)) = "fsyncFailed" /\ ~IsReachable(LogOf(w))
 AfterError(m) == [m EXCEPT !.stale = TRUE, !.flaw = Damage(Head(m.todo))]
 IsDisplaced(w) == At(w, "Fsync") /\ me[w].job.call = "sync" /\ ~IsReachable(LogOf(w))
 \* A system call fails, and the call ends.  The worker first deletes a log that it has only begun.
@@ -221,7 +221,7 @@ PowerCut(names, left) ==
 \* Another program deletes the log between two calls.  Nothing is safe until the next sync.
 Meddle(w) == /\ Happens("Meddle") /\ IsIdle(w) /\ me[w].held # << >>
              /\ LogOf(w) \in dir.now
-             /\ dir' = Minus(dir, {LogOf(w)}) /\ told' = Retold(me[w].waiting, "open")
+             /\ dir' = Without(dir, {LogOf(w)}) /\ told' = Retold(me[w].waiting, "open")
              /\ UNCHANGED <<file, me, twins>>
 
 Step(w) == \/ Write(w) \/ Fsync(w) \/ GoOn(w)
@@ -250,7 +250,7 @@ TypeOK ==
                          job : [call : {"none", "add", "remove", "sync", "close", "adopt"},
                                 tasks : SUBSET Tasks, orphan : Files \cup {0}],
                          waiting : SUBSET Tasks, removed : SUBSET Tasks, stale : BOOLEAN,
-                         flaw : {"none", "torn", "spoiled"}, later : Seq({"sync", "close"})]]
+                         flaw : {"none", "torn", "fsyncFailed"}, later : Seq({"sync", "close"})]]
   /\ told \in [Tasks -> {"new", "open", "added", "removed", "synced", "gone"}]
   /\ faults \in 0..MaxFaults /\ twins \subseteq Tasks
 
@@ -264,8 +264,8 @@ PossiblyLeft == UNION {file[f].most : f \in dir.most}
 AddedSurvivesKill == \A t \in Told({"added", "synced"}) : t \in AfterKill
 SyncedSurvivesPowerCut == \A t \in Told({"synced"}) : t \in SurelyLeft
 \* No file system moves a task atomically, so a twin may come back, and may have two owners.
-RemovedStaysAway == /\ \A t \in Told({"removed"}) \ twins : t \notin AfterKill
-                    /\ \A t \in Told({"gone"}) \ twins : t \notin PossiblyLeft
+NoResurrection == /\ \A t \in Told({"removed"}) \ twins : t \notin AfterKill
+                  /\ \A t \in Told({"gone"}) \ twins : t \notin PossiblyLeft
 OneOwner == \A v, w \in Workers : v # w => /\ LockedBy(v) \cap LockedBy(w) = {}
                                            /\ me[v].waiting \cap me[w].waiting \subseteq twins
 \* SELF-CHECK.  After a successful call, a worker has one file, with just the tasks in its memory.
@@ -278,7 +278,7 @@ OrphanIsAdopted ==
   <>[](\A w \in Workers : At(w, "Create") => Unused # {}) =>
     \A t \in Tasks : IsOrphaned(t) /\ told[t] = "synced" ~> \E w \in Workers : t \in me[w].waiting
 
-THEOREM Spec => [](AddedSurvivesKill /\ SyncedSurvivesPowerCut /\ RemovedStaysAway)
+THEOREM Spec => [](AddedSurvivesKill /\ SyncedSurvivesPowerCut /\ NoResurrection)
 THEOREM Spec => [](TypeOK /\ OneOwner /\ LogMatchesMemory)
 THEOREM FairSpec /\ Adopters # {} => OrphanIsAdopted
 =============================================================================

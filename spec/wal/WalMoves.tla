@@ -5,20 +5,20 @@
 (* that variable from the files and the workers of Wal.  TLC checks that   *)
 (* it then changes only as DeadLetter allows.  That is less than a         *)
 (* refinement, because Wal has no dead-letter file, and so cannot say when *)
-(* a task may be released.                                                 *)
+(* a task may be removed.                                                  *)
 (*                                                                         *)
 (* One fsync may cover many tasks, which DeadLetter enqueues one by one.   *)
 (* So the workers pause until `wal` has caught up with them.               *)
 (***************************************************************************)
 EXTENDS WalBroken
-ASSUME Workers \cap {"new", "orphaned", "released"} = {}
+ASSUME Workers \cap {"new", "orphaned", "removed"} = {}
 VARIABLE wal
 
-\* A task counts as enqueued once no power cut can take it, and as released as soon as one may.
-\* A released task that comes back runs again, which DeadLetter does not see.
+\* A task counts as enqueued once no power cut can take it, and as removed as soon as one may.
+\* A removed task that comes back runs again, which DeadLetter does not see.
 PlaceOf(t) ==
   LET owners == {w \in Workers : t \in me[w].waiting}
-  IN  IF wal[t] = "released" \/ \E w \in Workers : t \in me[w].removed THEN "released"
+  IN  IF wal[t] = "removed" \/ \E w \in Workers : t \in me[w].removed THEN "removed"
       ELSE IF t \notin SurelyLeft THEN "new"
       ELSE IF wal[t] \in Workers \ owners THEN "orphaned"
       ELSE IF wal[t] \in owners \/ owners = {} THEN wal[t]
@@ -36,14 +36,14 @@ MappedSpec == /\ Init /\ wal = [t \in Tasks |-> "new"]
 
 \* The log does not touch the other variables of DeadLetter, so they are constants here.
 Abstract == INSTANCE DeadLetter WITH
-  Threads <- {}, up <- Workers, live <- 0, disk <- 0, spoiled <- 0, old <- 0, copy <- 0,
+  Threads <- {}, up <- Workers, live <- 0, disk <- 0, fsyncFailed <- 0, old <- 0, copy <- 0,
   flock <- 0, dirty <- 0, todo <- 0, job <- 0, deleted <- 0
 
 \* These are all the changes of `wal` in DeadLetter.  TakeOver changes it as Adopt does.
 LogStep == \E w \in Workers :
   \/ \E t \in Tasks : Abstract!Enqueue(w, t)
   \/ \E tasks \in SUBSET Tasks : Abstract!Adopt(w, tasks)
-  \/ \E t \in Tasks : Abstract!Move({t}, "released")                    \* in Release
+  \/ \E t \in Tasks : Abstract!Move({t}, "removed")                     \* in RemoveFromWal
   \/ me[w] = Fresh /\ Abstract!Move(Abstract!TasksAt({w}), "orphaned")  \* in Die
 MovesAreAllowed == [][LogStep]_wal
 

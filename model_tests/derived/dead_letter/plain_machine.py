@@ -4,8 +4,8 @@ Hypothesis calls the rules in random order, checks every invariant after each of
 a failure to a few steps. The rules are the calls and faults of spec/DeadLetter.tla, and the
 invariants are its guarantees, under the same names. The engine is real, and its disk is simulated.
 
-Only one worker lives at a time, so this machine tests no lock, and neither OneAtATime nor
-TasksStayPut. Read test_dead_letter.py next, whose machine interleaves the steps of several callers.
+Only one worker lives at a time, so this machine tests no lock, and neither MutualExclusion nor
+NoStealing. Read test_dead_letter.py next, whose machine interleaves the steps of several callers.
 """
 
 from __future__ import annotations
@@ -110,14 +110,16 @@ class DeadLetterStore(RuleBasedStateMachine):
         assert self.kept <= waiting(durable) | dead(durable), "TasksAreKept is violated"
 
     @invariant()
-    def removal_stays(self) -> None:
+    def removal_is_durable(self) -> None:
         """A power cut does not undo an acknowledged removal."""
-        assert self.gone.isdisjoint(dead(self.worker.durable_copy())), "RemovalStays is violated"
+        assert self.gone.isdisjoint(dead(self.worker.durable_copy())), (
+            "RemovalIsDurable is violated"
+        )
 
     @invariant()
-    def removed_stays_away(self) -> None:
+    def no_resurrection(self) -> None:
         """No reader sees a removed record, unless its task is given up again."""
-        assert self.gone.isdisjoint(dead(self.worker.store)), "RemovedStaysAway is violated"
+        assert self.gone.isdisjoint(dead(self.worker.store)), "NoResurrection is violated"
 
 
 def waiting(store: Minimal) -> set[str]:

@@ -26,7 +26,7 @@ def test_the_minimal_engine_keeps_its_guarantees() -> None:
         pytest.param("no-fsync", "NoLoss", id="append"),
         pytest.param("no-repair", "NoLoss", id="tail-repair"),
         pytest.param("no-fsync-copy", "NoLoss", id="compaction"),
-        pytest.param("release-first", "NoLoss", id="handoff"),
+        pytest.param("remove-first", "NoLoss", id="handoff"),
         pytest.param("minimal-skips-the-fsync-of-its-log", "TasksAreKept", id="wal"),
     ],
 )
@@ -43,12 +43,12 @@ def test_a_rename_that_is_not_durable_violates_both_guarantees_of_a_removal() ->
     state.give_up(task)
     with planted(catalogue()["no-fsync-dir"]):
         state.delete(task)
-    with pytest.raises(AssertionError, match="RemovalStays"):
-        state.removal_stays()
+    with pytest.raises(AssertionError, match="RemovalIsDurable"):
+        state.removal_is_durable()
 
     state.power_cut(survives=[])
-    with pytest.raises(AssertionError, match="RemovedStaysAway"):
-        state.removed_stays_away()
+    with pytest.raises(AssertionError, match="NoResurrection"):
+        state.no_resurrection()
 
 
 def test_the_failure_on_the_testing_page_needs_the_bug_and_each_of_its_steps() -> None:

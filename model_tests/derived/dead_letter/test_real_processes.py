@@ -29,7 +29,7 @@ pytestmark = pytest.mark.slow
 WORKERS = ("A", "B", "C")
 TASKS = tuple(f"t{number}" for number in range(12))
 STEPS = 600
-KILL_PROBABILITY = {"Write": 0.3, "Fsync": 0.15, "FsyncDir": 0.15, "Release": 0.15}
+KILL_PROBABILITY = {"Write": 0.3, "Fsync": 0.15, "FsyncDir": 0.15, "RemoveFromWal": 0.15}
 USUAL_KILL_PROBABILITY = 0.005
 
 
@@ -172,7 +172,7 @@ RecordedNext == \\/ taken' = taken + 1 /\\ RecordedStep
 """
     config = f"""INIT RecordedInit NEXT RecordedNext
 CONSTANTS Workers = {render(frozenset(WORKERS))} Threads = {{1}} Tasks = {render(frozenset(TASKS))}
-INVARIANTS OneAtATime NoLoss RemovalStays
+INVARIANTS MutualExclusion NoLoss RemovalIsDurable
 """
     task = TlcTask({**own_spec().modules(), "Recorded": module}, "Recorded", config)
     with Runner(toolchain.find()) as runner:
@@ -184,7 +184,7 @@ INVARIANTS OneAtATime NoLoss RemovalStays
 def test_tlc_accepts_the_trace(trace: list[Event]) -> None:
     expected = (
         "Start GiveUp Delete Lock TimeOut Unlock ReadFlag SetFlag ClearFlag Repair Write Fsync "
-        "Copy FsyncCopy Rename FsyncDir Enqueue Release TakeOver Kill KillInWrite"
+        "Copy FsyncCopy Rename FsyncDir Enqueue RemoveFromWal TakeOver Kill KillInWrite"
     )
     assert {event.action for event in trace} == set(expected.split())
     assert accepted_steps(trace) == len(trace)

@@ -208,11 +208,11 @@ class Wal(SpecMachine):
         assert synced <= self._tasks("least"), "SyncedSurvivesPowerCut is violated"
 
     @invariant()
-    def removed_stays_away(self) -> None:
+    def no_resurrection(self) -> None:
         back_now = self._acknowledged("removed") & self._tasks("now")
         back_after_power_cut = self._acknowledged("gone") & self._tasks("most")
         back = back_now | back_after_power_cut
-        assert back <= self.state["twins"], "RemovedStaysAway is violated"
+        assert back <= self.state["twins"], "NoResurrection is violated"
 
     @invariant()
     def one_owner(self) -> None:

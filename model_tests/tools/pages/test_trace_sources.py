@@ -73,8 +73,12 @@ def test_a_model_that_holds_says_that_it_has_no_page(
 @pytest.mark.parametrize(
     ("old", "new", "has_pictures"),
     [
-        ('"Unlock", "Release">>', '"Unlock", "Release">>  \\* Add has no "fsync" now.', True),
-        ("spoiled", "renamed", False),
+        (
+            '"Unlock", "RemoveFromWal">>',
+            '"Unlock", "RemoveFromWal">>  \\* Add has no "fsync" now.',
+            True,
+        ),
+        ("fsyncFailed", "renamed", False),
     ],
 )
 def test_a_specification_that_a_reader_has_edited_gets_its_page(

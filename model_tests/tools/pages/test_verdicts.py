@@ -128,15 +128,15 @@ def test_each_cell_counts_only_what_belongs_to_its_protocol() -> None:
 @pytest.mark.parametrize(
     ("model", "verdict", "column"),
     [
-        (MODEL, "violates OneAtATime", "~~~F~"),
+        (MODEL, "violates MutualExclusion", "~~~F~"),
         (MODEL, "violates NoLoss", "FFFFF"),
-        (MODEL, "violates RemovalStays", "~~F~~"),
+        (MODEL, "violates RemovalIsDurable", "~~F~~"),
         (MODEL, "violates Deadlock", "FFFFF"),
         (MODEL, "ok", "FFFFF"),  # A property cannot fail.
         (MODEL, "error timeout", "~~~~~"),
         ("DeadLetterTasks", "violates NoLoss", "FFFFF"),
         ("DeadLetterBrokenNoRepair", "ok", "+F+++"),
-        ("DeadLetterBrokenNoFsync", "violates OneAtATime", "F++++"),
+        ("DeadLetterBrokenNoFsync", "violates MutualExclusion", "F++++"),
         ("DeadLetterBrokenNoLock", "error memory", "+++~+"),
     ],
 )
@@ -149,10 +149,10 @@ def test_a_wrong_result_of_tlc_shows_in_the_rows_that_rest_on_it(
 
 def test_a_guarantee_that_the_model_no_longer_checks_does_not_hold() -> None:
     reports = with_model(
-        MODEL, conditions_reached=["OneAtATime", "NoLoss", "TasksAreKept", "TasksStayPut"]
+        MODEL, conditions_reached=["MutualExclusion", "NoLoss", "TasksAreKept", "NoStealing"]
     )
     assert columns(reports)[TLC] == "++~++"
-    assert "does not check `RemovalStays`" in evidence(reports, 2, TLC)
+    assert "does not check `RemovalIsDurable`" in evidence(reports, 2, TLC)
 
 
 def test_a_failure_of_the_machine_clears_no_protocol() -> None:
@@ -170,7 +170,7 @@ def test_a_failure_of_disk_is_no_verdict_on_the_minimal_engine() -> None:
 
 @needs_injector
 @pytest.mark.parametrize(
-    ("bug", "protocol"), [("lock-file-of-each-process", "Lock"), ("release-first", "Handoff")]
+    ("bug", "protocol"), [("lock-file-of-each-process", "Lock"), ("remove-first", "Handoff")]
 )
 def test_a_bug_in_the_minimal_engine_fails_the_cell_of_its_protocol(
     bug: str, protocol: str, capsys: pytest.CaptureFixture[str]

@@ -19,7 +19,7 @@ SPEC = ROOT / "spec"
 Capture = pytest.CaptureFixture[str]
 
 PANIC = r"""
-Panic(p) == /\ At(p, "Fsync") /\ spoiled' = TRUE /\ Die({WorkerOf(p)})
+Panic(p) == /\ At(p, "Fsync") /\ fsyncFailed' = TRUE /\ Die({WorkerOf(p)})
             /\ UNCHANGED <<live, disk, old, dirty>>
 """
 """A worker whose fsync fails ends its process."""
@@ -50,10 +50,10 @@ def _failure(capsys: Capture, *options: str) -> str:
 
 
 def test_a_warning_fails_a_model_that_would_hold(capsys: Capture) -> None:
-    """Kill keeps `spoiled` unchanged, so the action contradicts itself."""
-    panic = r"""Panic(p) == At(p, "Fsync") /\ spoiled' = TRUE /\ Kill(WorkerOf(p))"""
+    """Kill keeps `fsyncFailed` unchanged, so the action contradicts itself."""
+    panic = r"""Panic(p) == At(p, "Fsync") /\ fsyncFailed' = TRUE /\ Kill(WorkerOf(p))"""
     _propose(panic, "FsyncFails <- Panic")
-    assert re.search(r"variable spoiled was changed .* of module DeadLetter", _failure(capsys))
+    assert re.search(r"variable fsyncFailed was changed .* of module DeadLetter", _failure(capsys))
 
 
 def test_a_definition_that_the_parser_discards_fails_the_model(capsys: Capture) -> None:
@@ -94,22 +94,22 @@ def test_faults_that_are_left_out_on_purpose_are_only_listed(capsys: Capture) ->
 
 def test_a_step_after_the_unlock_does_not_hide_an_undone_removal(capsys: Capture) -> None:
     removal = 'Mine == <<"Lock", "Copy", "FsyncCopy", "SetFlag", "Rename", "Unlock", "SetFlag">>'
-    _propose(removal, "Remove <- Mine", "RemovalStays")
+    _propose(removal, "Remove <- Mine", "RemovalIsDurable")
     [model] = json.loads(_failure(capsys, "--json"))["models"]
-    assert model["verdict"] == "violates RemovalStays"
+    assert model["verdict"] == "violates RemovalIsDurable"
 
 
 def test_a_caller_without_the_lock_counts_as_working_on_the_file(capsys: Capture) -> None:
-    add = 'Mine == <<"Repair", "Write", "Fsync", "Release">>'
-    _propose(add, "Add <- Mine", "OneAtATime", threads="1, 2")
+    add = 'Mine == <<"Repair", "Write", "Fsync", "RemoveFromWal">>'
+    _propose(add, "Add <- Mine", "MutualExclusion", threads="1, 2")
     [model] = json.loads(_failure(capsys, "--json"))["models"]
-    assert model["verdict"] == "violates OneAtATime"
+    assert model["verdict"] == "violates MutualExclusion"
 
 
 def test_the_trace_draws_the_files_and_marks_only_the_missing_step(capsys: Capture) -> None:
     """The steps that a worker never takes because the new fault has ended it are not missing."""
     add = r"""Mine == <<"Lock", "ReadFlag">> \o Compact \o
-                      <<"Repair", "Write", "Fsync", "ClearFlag", "Unlock", "Release">>"""
+                      <<"Repair", "Write", "Fsync", "ClearFlag", "Unlock", "RemoveFromWal">>"""
     programs = "Programs == [open |-> Open, add |-> Mine, remove |-> Remove]"
     _propose(f"{add}\n{programs}{PANIC}", "Program <- Programs  FsyncFails <- Panic")
     out = _failure(capsys, "--trace")

@@ -27,4 +27,4 @@ def give_up(
 ) -> None:
     """Move a task from the log to the dead letters. If this raises, the task may be in both."""
     store.add_dead_task(task_id, task, error, task_class, attempts)  # It is durable on return.
-    store.remove_task(task_id)  # Release
+    store.remove_task(task_id)  # RemoveFromWal

@@ -28,7 +28,7 @@ _EVERYWHERE = "This can happen on every file system, even without a power cut."
 def where(behaviour: Behaviour, violated: str) -> str:
     """Say on which file systems a counterexample to the property `violated` can happen."""
     # Only these two properties depend on what a power cut leaves.
-    if violated not in ("NoLoss", "RemovalStays"):
+    if violated not in ("NoLoss", "RemovalIsDurable"):
         return _EVERYWHERE
 
     # Replay the counterexample on a simulated disk. Some damage needs records that fill a page.

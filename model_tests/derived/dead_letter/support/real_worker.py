@@ -48,10 +48,10 @@ def main(directory: str) -> None:
             case ["Enqueue", task]:
                 tasks.append(disk.add_task(None, None, task))
             case ["GiveUp", _]:
-                program = Program(process, DISK.names, give_up, "Release")
+                program = Program(process, DISK.names, give_up, "RemoveFromWal")
             case ["Delete", task]:
                 program = Program(
-                    process, DISK.names, lambda: disk.remove_dead_tasks([task]), "Release"
+                    process, DISK.names, lambda: disk.remove_dead_tasks([task]), "RemoveFromWal"
                 )
             case ["WriteHalf"]:
                 assert program.call.next_call is not None
