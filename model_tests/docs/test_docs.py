@@ -27,6 +27,7 @@ import pytest
 
 from lychgate import Disk, Queue, Registry
 from lychgate.backend import Backend
+from lychgate.core.dead_letters import DeadLetters
 from lychgate_tools.sql_server import PostgresServer
 from model_tests.harness.needs import needs_injector, needs_strace
 from model_tests.harness.paths import ROOT
@@ -310,6 +311,17 @@ def test_the_guide_for_authors_quotes_the_contract() -> None:
     assert inspect.getsource(Backend).removeprefix("@runtime_checkable\n") in _text(
         "reference/conformance.md"
     )
+
+
+def test_the_readme_quotes_one_protocol_from_the_specification_and_the_code() -> None:
+    tla, python, *_ = blocks(ROOT / "README.md")
+    assert f"\n{tla.text}" in (ROOT / "spec" / "DeadLetter.tla").read_text(encoding="utf-8")
+
+    lines = [line.strip() for line in inspect.getsource(DeadLetters).splitlines()]
+    statements = "\n".join(line for line in lines if not line.startswith("#"))
+    assert f"\n{python.text}" in statements
+
+    assert re.findall(r'"(\w+)"', tla.text) == ["Copy", *re.findall(r"# (\w+)", python.text)]
 
 
 def _counters() -> set[str]:
