@@ -56,7 +56,7 @@ RemovePending(c) ==
   /\ call[c].stage = "halfway"
   /\ call' = [call EXCEPT ![c].stage = "visible"]
   /\ visible' = visible \ Removed(c)
-  /\ LET withDead == {image \in images : Added(c) \cap visible \subseteq image}
+  /\ LET withDead == {image \in images : call[c].record \in visible => call[c].record \in image}
      IN  images' = images \cup {image \ Removed(c) : image \in withDead}
 \* If the task is not pending, the call may instead act like a removal that has found nothing.
 Ignore(c) ==

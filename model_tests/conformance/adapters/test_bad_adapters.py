@@ -44,6 +44,7 @@ MISTAKES = [
     ("open", error("storage", False, "pg://u:a/b@c@db\n\tis down\n"), "pg://u:***@db is down"),
     ("open", error("storage", False, "pg://db?password=abc&x=1"), "pg://db?password=***&x=1"),
     ("hello", "sys.exit('no redis://:abc@db')", "(no redis://:***@db)"),
+    ("hello", "before = b'redis://:abc@db\\n'", "b'redis://:***@db' of its standard output"),
     ("add_task", error("unsupported", True), "lacks add_task"),
     ("add_task", "reply['id'] += 7", "has the id"),
     ("add_task", "del reply['ok']", "ok: is missing"),

@@ -57,6 +57,7 @@ class DeadLetterStore(RuleBasedStateMachine):
     def give_up(self, task: str) -> None:
         self.gone.discard(task)
         if self.worker.acknowledges(lambda store: store.give_up(task, None, "error", "Job", 1)):
+            assert task not in waiting(self.worker.store), "TaskLeavesWal is violated"
             self.kept.add(task)
 
     @rule(task=tasks)
@@ -67,7 +68,8 @@ class DeadLetterStore(RuleBasedStateMachine):
             self.gone.add(task)
 
     # THE FAULTS. A power cut happens at once. The others wait for a system call of a later rule.
-    # With `skip`, they first let that many system calls of the same name succeed.
+    # With `skip`, they first let that many system calls of the same name succeed. After a short
+    # write, the engine appends the rest, and a fault in that second call leaves a torn line.
 
     @rule(before=SYSTEM_CALLS, skip=SKIPS)
     def kill(self, before: str, skip: int) -> None:

@@ -220,7 +220,7 @@ def test_without_strace_the_rows_with_power_cuts_are_incomplete() -> None:
 
     pairs = zip(main_parts(None)[:3], reports, strict=True)
     outcomes = [Outcome(part, 0, 0, [], report) for part, report in pairs]
-    assert "3 of the five protocols only partly checked" in Result(outcomes, is_plain=True).scope
+    assert "3 of 5 protocols only partly checked" in Result(outcomes, is_plain=True).scope
 
 
 @pytest.mark.parametrize("check", ["tlc", "machine", "suite"])

@@ -121,6 +121,9 @@ def test_an_expectation_needs_no_capital_and_no_full_stop(tmp_path: Path) -> Non
     assert _model_with(r"\* this model violates NoLoss", tmp_path).expect == "violates NoLoss"
 
 
-@pytest.mark.parametrize("rest", ["checks NoLoss", "validates NoLoss", "holds two workers"])
+@pytest.mark.parametrize(
+    "rest",
+    ["checks NoLoss", "validates NoLoss", "holds two workers", "violates the invariant NoLoss"],
+)
 def test_another_sentence_about_the_model_is_no_expectation(tmp_path: Path, rest: str) -> None:
     assert _model_with(rf"\* This model {rest}.", tmp_path).is_plain

@@ -28,22 +28,27 @@ class OutageLog:
 
         self._lock = locks.lock()  # This lock guards the following fields.
         self._failing_callers: set[int] = set()
+        self._error_classes: set[type[Exception]] = set()
         self._failed_at = -math.inf
         self._logged_at = -math.inf
         self._pause = PAUSE_S_MIN
         self._is_last_line_an_error = False
 
     def report_failure(self, error: Exception, caller: int = 0) -> None:
-        """Log the first error of an outage with its traceback, and a later one after a pause.
+        """Log an outage's first error of each class with its traceback, and others after a pause.
 
         If several callers repeat their calls at the same time, each needs a number of its own.
         """
         with self._lock:
             now = self._clock.elapsed()
-            is_first = now - self._failed_at >= QUIET_S
+            if now - self._failed_at >= QUIET_S:
+                self._error_classes.clear()
             self._failed_at = now
             self._failing_callers.add(caller)
-            if now - self._logged_at < self._pause:
+
+            is_first = type(error) not in self._error_classes
+            self._error_classes.add(type(error))
+            if not is_first and now - self._logged_at < self._pause:
                 return
 
             self._logged_at = now

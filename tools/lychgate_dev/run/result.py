@@ -79,7 +79,7 @@ class Result:
 
         incomplete = sum(not row.has_passed for row in self.rows)
         if incomplete:
-            return f"no failure, but {incomplete} of the five protocols only partly checked"
+            return f"no failure, but {incomplete} of 5 protocols only partly checked"
         if self.is_plain:
             return "all five protocols passed in the specification and the minimal engine"
         return f"{total} passed"
