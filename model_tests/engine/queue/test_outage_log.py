@@ -48,6 +48,15 @@ def test_errors_are_logged_ever_more_rarely(
         clock.move(QUIET_S)
 
 
+def test_an_outage_hides_no_error_of_another_class(caplog: pytest.LogCaptureFixture) -> None:
+    outage_log = OutageLog("It", ManualClock(), OsThreads())
+    for error in (OSError(), KeyError(), OSError(), KeyError()):
+        outage_log.report_failure(error)
+
+    logged = [record.exc_info and record.exc_info[0] for record in caplog.records]
+    assert logged == [OSError, KeyError]
+
+
 def test_an_outage_lasts_while_any_caller_fails(caplog: pytest.LogCaptureFixture) -> None:
     outage_log = OutageLog("It", ManualClock(), OsThreads())
     for caller in (1, 2):
