@@ -5,7 +5,8 @@ a failure to a few steps. The rules are the calls and faults of spec/DeadLetter.
 invariants are its guarantees, under the same names. The engine is real, and its disk is simulated.
 
 Only one worker lives at a time, so this machine tests no lock, and neither MutualExclusion nor
-NoStealing. Read test_dead_letter.py next, whose machine interleaves the steps of several callers.
+NoStealing. It also seldom draws the faults that a bug in the dirty flag needs. Read
+test_dead_letter.py next, whose machine tries each fault at each step, and has several callers.
 """
 
 from __future__ import annotations

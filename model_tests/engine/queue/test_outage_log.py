@@ -42,7 +42,10 @@ def test_errors_are_logged_ever_more_rarely(
 
         errors = [record for record in caplog.records if record.levelname == "ERROR"]
         seconds = [int(record.getMessage().split()[-1]) for record in errors]
-        assert seconds == [0, 1, 3, 7, 15, 31, 63, 123, 183]
+        if is_flapping:  # The log must not say for long that a failing store works.
+            assert seconds == [0, 1, 3, *range(7, 200, 8)]
+        else:
+            assert seconds == [0, 1, 3, 7, 15, 31, 63, 123, 183]
         assert [record for record in errors if record.exc_info] == errors[:1]
         assert caplog.messages.count("It works again.") == (len(errors) if is_flapping else 0)
         clock.move(QUIET_S)

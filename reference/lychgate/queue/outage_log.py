@@ -1,7 +1,7 @@
 """Reports an outage of the store in a few lines, although many threads keep repeating their calls.
 
-The pause between two logged errors doubles. It depends neither on their text, which may differ
-each time, nor on the successes in between, because a store may fail every second call.
+The pause between two logged errors doubles. It does not depend on their text, which may differ each
+time. A recovery only shortens it, because a store may fail every second call.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from lychgate.threads import Locks
 
 PAUSE_S_MIN = 1.0
 PAUSE_S_MAX = 60.0
+PAUSE_S_AFTER_RECOVERY = 8.0
 
 QUIET_S = 120.0
 """An error that comes after this many seconds without one begins a new outage."""
@@ -66,5 +67,6 @@ class OutageLog:
             self._failing_callers.discard(caller)
             if self._is_last_line_an_error and not self._failing_callers:
                 self._is_last_line_an_error = False
+                self._pause = min(self._pause, PAUSE_S_AFTER_RECOVERY)
                 # Without a configuration, Python would not show a lower level.
                 log.warning("%s works again.", self._subject)
