@@ -106,13 +106,16 @@ WEAKER = {
 def failures(mutant: str, options: Options) -> Iterator[Finding]:
     """Yield the failures of every run. A report would show only one for each cause."""
     with catalogue()[mutant].running() as name, opened(Target(name)) as backend:
-        for sweep in sweeps(backend, options):
-            result = begin(backend, sweep, options)
+        waiting = [begin(backend, sweep, options) for sweep in sweeps(backend, options)]
+        while waiting:
+            result = waiting.pop(0)
             while result.steps:
                 result = explore(backend, result, lambda _: None, options)
                 yield from result.failures
                 result.failures.clear()
             assert not result.not_tested
+            if result.follow_up:
+                waiting.append(result.follow_up)
 
 
 def faults_of(failure: Finding) -> str:
