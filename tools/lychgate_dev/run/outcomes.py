@@ -96,7 +96,7 @@ def _of_check(report: Report) -> list[str]:
 
 def _of_walk(report: Report) -> list[str]:
     """Say how much of each model was compared with the engine, or else show the first mismatch."""
-    lines = ["both engines match the specification"]
+    lines = ["no mismatch with the specification"]
     for row in sorted(report["models"], key=lambda row: not row["minimal"]):
         engine = engine_of(row)
         if row["failure"]:
@@ -104,9 +104,9 @@ def _of_walk(report: Report) -> list[str]:
 
         transitions = counted(row["edges"], "transition")
         if row["examples"]:
-            lines.append(f"{engine}: drew {row['taken']:,} of {transitions} (two threads)")
+            lines.append(f"{engine}: drew {row['taken']:,} of {transitions} ({row['model']})")
         else:
-            lines.append(f"{engine}: walked all {transitions} (one worker)")
+            lines.append(f"{engine}: walked all {transitions} ({row['model']})")
     return lines
 
 
