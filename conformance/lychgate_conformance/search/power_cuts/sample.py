@@ -24,7 +24,7 @@ def sampled_cuts(
     Each chosen moment is tried with nothing lost and with all lost, and `states_max` more states
     are tried on top. `near` limits the moments to the call of that crash and the next call.
     """
-    moments = _new_moments(crashes)
+    moments = _candidate_moments(crashes)
     has_grown = any(operation.verb == FILL for operation in crashes.run.scenario.before)
     if has_grown:
         moments = _thinned(crashes, moments, Random(seed))
@@ -47,11 +47,12 @@ def sampled_cuts(
     return (cut for cut, _, _ in listing.trees())
 
 
-def _new_moments(crashes: Crashes) -> list[int]:
-    """Return the moments from the scenario's middle part on that no other run has tried."""
+def _candidate_moments(crashes: Crashes) -> list[int]:
+    """Return the moments from the scenario's middle part on, and fewer in a run with a fault."""
     moments = crashes.replay.moments
     if crashes.run.scenario.faults:
-        # The run without the fault was crashed everywhere. What is new is what the replies promise.
+        # The run without the fault was crashed everywhere. Most of what is new lies in what the
+        # replies promise. To save time, we leave out the moments within a recovery from a kill.
         after_replies = crashes.replay.reports
         moments = sorted({*after_replies, *_after_failed_sync(crashes)})
 
