@@ -52,7 +52,7 @@ def _candidate_moments(crashes: Crashes) -> list[int]:
     moments = crashes.replay.moments
     if crashes.run.scenario.faults:
         # The run without the fault was crashed everywhere. Most of what is new lies in what the
-        # replies promise. To save time, we leave out the moments within a recovery from a kill.
+        # replies promise. So to save time, we crash within a call only after a failed fsync.
         after_replies = crashes.replay.reports
         moments = sorted({*after_replies, *_after_failed_sync(crashes)})
 
