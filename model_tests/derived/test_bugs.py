@@ -6,7 +6,7 @@ import pytest
 
 from lychgate_conformance.mutants import Mutant, catalogue, planted
 from model_tests.derived.queue.failing_calls import Sweep, fail_each_step
-from model_tests.derived.queue.machine import quiet, search  # noqa: F401
+from model_tests.derived.queue.machine import quiet, search  # noqa: F401  # `quiet` is a fixture.
 from model_tests.derived.queue.stories import sweep
 from model_tests.harness.machines import machine_of
 from model_tests.harness.queue_history import Rejected

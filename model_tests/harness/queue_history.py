@@ -219,7 +219,7 @@ class Judge:
                 task.guesses = _after_hidden_steps(self._model, task.guesses, causes)
                 task.closed_under = task.guesses, causes
 
-    def _take(self, event: Event) -> None:  # noqa: C901
+    def _take(self, event: Event) -> None:  # noqa: C901  # Each kind of event is one case.
         """Apply an event to the possible states of the tasks, or raise Rejected."""
         match event:
             case ev.Time(now):

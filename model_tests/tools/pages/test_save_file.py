@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from lychgate_dev.site.save_file import DAMAGED_BIT, EMPTY_BIT, NEW_BIT, OLD_BIT, outcomes, page
-from model_tests.harness.browser import resize, tab, visit  # noqa: F401
+from model_tests.harness.browser import resize, tab, visit  # noqa: F401  # `tab` is a fixture.
 
 if TYPE_CHECKING:
     from playwright.sync_api import Page

@@ -18,7 +18,7 @@ from lychgate_tools.traces.disk import files_of
 from lychgate_tools.traces.figure import describe, figure
 from lychgate_tools.traces.file_contents import NULS, of_cells, of_file
 from lychgate_tools.traces.trace import Difference, Excerpt, File, Piece, Step, Survivor, Trace
-from model_tests.harness.browser import resize, tab, visit  # noqa: F401
+from model_tests.harness.browser import resize, tab, visit  # noqa: F401  # `tab` is a fixture.
 
 if TYPE_CHECKING:
     from playwright.sync_api import Page
