@@ -6,6 +6,7 @@ A report that is missed or seen late would let a program pass that prints before
 from __future__ import annotations
 
 import os
+import re
 import socket
 import sys
 import uuid
@@ -33,7 +34,7 @@ os.write(sink, line)
 """
 
 
-def _run(tmp_path: Path, program: str) -> ProgramRun:
+def _run(tmp_path: Path, program: str, success: str = r"\S") -> ProgramRun:
     """Record a program that finds `saved` in a string, an I/O vector, a file and a pipe."""
     files = tmp_path / "files"
     files.mkdir()
@@ -41,7 +42,7 @@ def _run(tmp_path: Path, program: str) -> ProgramRun:
     (tmp_path / "receipt").write_text("saved\n")
 
     command = [sys.executable, "-S", "-c", PREAMBLE + program, str(files)]
-    run = run_command(command, files, on_output=lambda _data: None)
+    run = run_command(command, files, lambda _data: None, reports=re.compile(success))
     assert run.exit_code == 0
     return run
 
@@ -134,3 +135,14 @@ socket.send_fds(client, [line], [1])
         pool.submit(print_for_the_client)
         with pytest.raises(NotTested, match="report may have been missed"):
             _run(tmp_path, program)
+
+
+def test_no_terminal_code_hides_a_report(tmp_path: Path) -> None:
+    codes = [
+        *("\x1b[?1h\x1b=", "\x1b(B\x1b[m", "\x1b7", "\ufeff"),
+        *("\x1b]0;title\a", "\x1b]8;;file:f\x1b\\", "\x1bP+q544e\x1b\\"),
+        *("50%\r", "50%\x1b[2K\x1b[1G"),
+    ]
+    output = "".join(f"{code}saved\n{code}not saved\n" for code in codes)
+    run = _run(tmp_path, f"os.write(1, {output.encode()!r})", success="^saved$")
+    assert [line for line, _ in _reported(run)] == [f"{code}saved".encode() for code in codes]

@@ -14,7 +14,6 @@ from __future__ import annotations
 
 import fcntl
 import json
-import mmap
 import os
 import secrets
 import zlib
@@ -244,14 +243,3 @@ class Durable(DurableCalls):
 
     def close(self) -> None:
         """Do nothing, because nothing is held between two calls."""
-
-
-class Mapped(Durable):
-    """A store that writes through `mmap`, which strace cannot see, so it is not tested."""
-
-    def write(self, fd: int, data: bytes) -> None:
-        size = os.fstat(fd).st_size
-        with opened(os.readlink(f"/proc/self/fd/{fd}"), os.O_RDWR) as other:
-            os.ftruncate(other, size + len(data))
-            with mmap.mmap(other, size + len(data)) as memory:
-                memory[size:] = data
