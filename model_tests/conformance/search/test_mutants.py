@@ -3,18 +3,24 @@
 from __future__ import annotations
 
 import json
+import math
 import re
+from collections.abc import Collection, Iterable
 from dataclasses import replace
 
 import pytest
 
+from lychgate_conformance import Finding, Options, Target
 from lychgate_conformance.mutants import Mutant, catalogue
+from lychgate_conformance.search.schedule import Schedule
+from lychgate_conformance.suite import opened
 from lychgate_dev.chapters.chapter import switches
 from lychgate_dev.cli import main as dev
 from lychgate_selftest import trial
 from lychgate_tools.sql_server import missing_server, server_for
 from lychgate_tools.tlc.spec_dir import Spec
 from lychgate_tools.ui import ExitCode
+from model_tests.harness.needs import needs_strace
 from model_tests.harness.paths import ROOT
 
 MUTANTS = trial.suite_mutants()
@@ -22,12 +28,23 @@ FIRST_WINS = MUTANTS["first-wins"]
 SAMPLE = {*list(MUTANTS)[::5], *switches()}
 """The quick profile tries the bugs of the chapters, and a fifth of the others."""
 
+DEAD_LETTERS = ROOT / "spec" / "dead-letters"
+BROKEN_DESIGNS = re.findall(
+    r"(?m)`(\w+)` \| `(\w+)` \| `?([\w-]+)`? \|$", (DEAD_LETTERS / "README.md").read_text("utf-8")
+)
+"""The rows of the specification's table: a model, the guarantee that it violates, and a mutant."""
+BUGS_OF_RAGE = ("trusts-the-renamer", "trusts-a-failed-fsync")
+WORK_OF_A_MINUTE = 130_000
+"""The work, in the unit of `budget.WORK_OF`, that took about 45 processor seconds on `Disk`."""
+
+
+def weekly_except(quick: Collection[str], names: Iterable[str]) -> list[object]:
+    """Return the parameters of a test, of which the quick profile takes only some."""
+    return [pytest.param(name, marks=() if name in quick else pytest.mark.weekly) for name in names]
+
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "name",
-    [name if name in SAMPLE else pytest.param(name, marks=pytest.mark.weekly) for name in MUTANTS],
-)
+@pytest.mark.parametrize("name", weekly_except(SAMPLE, MUTANTS))
 def test_the_suite_catches_a_mutant(name: str) -> None:
     """If a scenario has changed, `./dev mutants --search NAME` finds the new note."""
     mutant = MUTANTS[name]
@@ -42,17 +59,36 @@ def test_every_mutant_names_a_check() -> None:
 
 
 def test_each_design_that_tlc_rejects_has_a_mutant_unless_no_backend_can_have_it() -> None:
-    folder = ROOT / "spec" / "dead-letters"
-    readme = (folder / "README.md").read_text("utf-8")
-    rows = re.findall(r"(?m)`(\w+)` \| `(\w+)` \| `?([\w-]+)`? \|$", readme)
-    models = [model for model in Spec(ROOT / "spec").models() if model.path.parent == folder]
+    models = [model for model in Spec(ROOT / "spec").models() if model.path.parent == DEAD_LETTERS]
 
     rejected = {model.name: model.expect for model in models if not model.holds}
-    assert {name: f"violates {guarantee}" for name, guarantee, _ in rows} == rejected
-    assert {name for name, _, mutant in rows if mutant not in MUTANTS} == {
+    assert {name: f"violates {guarantee}" for name, guarantee, _ in BROKEN_DESIGNS} == rejected
+    assert {name for name, _, mutant in BROKEN_DESIGNS if mutant not in MUTANTS} == {
         "DeadLetterOnDiskRenameNotAtomic",
         "DeadLetterOnDiskFsyncLies",
     }
+
+
+@pytest.mark.slow
+@needs_strace
+@pytest.mark.parametrize(
+    "name",
+    weekly_except(BUGS_OF_RAGE, sorted({name for _, _, name in BROKEN_DESIGNS} - {"none"})),
+)
+def test_the_first_minute_of_a_default_run_finds_a_broken_design(name: str) -> None:
+    """We advise a minute for each change. The test counts work, so it needs no clock."""
+    findings: list[Finding] = []
+    with MUTANTS[name].running() as program, opened(Target(program)) as backend:
+        schedule = Schedule(backend, Options(fail_fast=True))
+
+        def check_work(*_: object) -> None:
+            work = sum(result.work_done for result in schedule.results())
+            assert work <= WORK_OF_A_MINUTE, "the minute has ended without a finding"
+
+        schedule.run(check_work, findings.append, deadline=math.inf)
+
+    # The bug may have several effects, but the same kind of fault must bring it out.
+    assert trial.catch_of(MUTANTS[name]).kind in [finding.kind for finding in findings]
 
 
 @pytest.mark.slow
