@@ -22,6 +22,7 @@ import pytest
 from lychgate_conformance.contract import linearizability
 from lychgate_conformance.contract.capabilities import Capabilities
 from lychgate_conformance.contract.claims import Claims, State
+from lychgate_conformance.contract.clients import ClaimClient
 from lychgate_conformance.contract.scenario import Json, Operation, parse_operations
 from lychgate_tools.tlc.values import mapping, parse
 from model_tests.harness import graph
@@ -29,7 +30,7 @@ from model_tests.harness import graph
 Action = tuple[Any, ...]
 """The name of an action, followed by its arguments."""
 
-REQUESTS = Claims(Capabilities(pending_scope="claimed"))
+CLIENT = ClaimClient(Capabilities(pending_scope="claimed"))
 SIGNATURES = {
     "Add": ("Workers", "Tasks", "DueTimes"),
     **dict.fromkeys(("Remove", "Refuse", "RefuseUnclaimed"), ("Workers", "Tasks")),
@@ -224,7 +225,7 @@ class Timers(NamedTuple):
 def call_of(bounds: Bounds, worker: int, text: str, reply: Json) -> linearizability.Call:
     [word] = parse_operations(f"{worker}/{text}")
     options = {"batch_size": bounds.batch_size}
-    request = {"do": "end"} if text == "kill" else REQUESTS.request(word, options, ())
+    request = {"do": "end"} if text == "kill" else CLIENT.request(word, options, ())
     return linearizability.Call(word, worker, request, 0, 1, reply)
 
 

@@ -12,7 +12,7 @@ from lychgate_conformance.contract.linearizability import (
     after_power_cut,
     judge,
 )
-from lychgate_conformance.contract.profiles import model_for
+from lychgate_conformance.contract.profiles import client_for, model_for
 from lychgate_conformance.contract.scenario import parse_operations
 
 FAILED = {"error": {"code": "storage", "message": "EIO", "definite": False}}
@@ -23,6 +23,7 @@ class History:
 
     def __init__(self, **capabilities: Any) -> None:
         self.model = model_for(Capabilities(uses_path=True, **capabilities), ["give_up"])
+        self.client = client_for(self.model.capabilities, ["give_up"])
         self.calls: list[Call] = []
         self.start = frozenset([self.model.empty])
 
@@ -31,7 +32,7 @@ class History:
     ) -> Any:
         """Add a call, and return its request."""
         [word], now = parse_operations(text), 2 * len(self.calls)
-        request = self.model.request(word, {}, self.calls)
+        request = self.client.request(word, {}, self.calls)
         reply = reply or {"ok": result}
         self.calls.append(
             Call(word, word.worker, request, now, now + 1, reply, is_faulted=is_faulted)
