@@ -1,17 +1,16 @@
-"""What a backend must do: its models, their scenarios, and the check of a history.
+"""What a backend must do, in three parts that Jepsen calls the generator, client and model.
 
-scenario            the language in which a test is one line of text
-capabilities        what a backend declares about itself
-linearizability     the check of a history, and what it needs from a model
-profiles            the choice of a model for a backend
+Scenarios say what to do, a client makes the requests, and a model judges their history::
 
-tasks               the model of a store of pending and dead tasks
-claims              the model of such a store whose workers claim their tasks
-delivery            the model of a queue with leases
-task_scenarios, claim_scenarios, delivery_scenarios
-                    the scenarios of those three models
+    backend                 scenarios             in `clients`      model
+    a task store            task_scenarios        TaskClient        tasks
+    a store that claims     claim_scenarios       ClaimClient       claims
+    a queue with leases     delivery_scenarios    DeliveryClient    delivery
 
-variants            the variation of the arguments that a scenario leaves open
-own_ids             the task that a key stands for, in a store that chooses its ids
-records             the difference between what a read has shown and what it may show
+    profiles            the choice of a row, by the `capabilities` that a backend declares
+    scenario            the language in which a test is one line of text
+    linearizability     the check of a history, and what it needs from a model
+    variants, values    the arguments that a scenario leaves open, or only names
+    own_ids             the task that a key stands for, in a store that chooses its ids
+    records             the difference between what a read has shown and what it may show
 """

@@ -1,7 +1,7 @@
 """The variation of the arguments that a scenario leaves open.
 
-An argument may select a path in a store, as the due time of a task often does. So each model lists
-the *variants* of such an operation, and the operations of its scenarios take them in turn. Random
+An argument may select a path in a store, as the due time of a task often does. So we list the
+*variants* of such an operation, and the operations of the scenarios take them in turn. Random
 draws could leave a variant out of a short scenario.
 
 A variant becomes part of the scenario's text. A finding therefore shows a variant that it needs,
@@ -18,7 +18,7 @@ from lychgate_conformance.contract.scenario import Operation, Operations, Scenar
 
 
 class Variants:
-    """The variants of a model's operations, such as `task task,publish_at=null`."""
+    """The variants of some operations, such as `task task,publish_at=null`."""
 
     def __init__(self, text: str) -> None:
         self.by_verb: dict[str, list[Operation]] = {}

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from lychgate_conformance.contract.linearizability import Call
 from lychgate_conformance.contract.records import short, short_list
 from lychgate_conformance.contract.scenario import Json
-from lychgate_conformance.contract.task_scenarios import TEXTS
+from lychgate_conformance.contract.values import TEXTS
 from lychgate_conformance.errors import AdapterError
 
 ADVICE = "Let each `path` name a separate store, and use no server with real jobs."

@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from lychgate_conformance.contract.capabilities import Capabilities
-from lychgate_conformance.contract.profiles import model_for
+from lychgate_conformance.contract.profiles import scenarios_for
 from lychgate_conformance.contract.scenario import Fault, FaultKind, Operation, scenario
 
 
@@ -24,8 +24,8 @@ def test_the_parts_of_a_scenario() -> None:
 
 @pytest.mark.parametrize("profile", ["tasks", "delivery"])
 def test_every_scenario_of_a_model_can_be_typed(profile: str) -> None:
-    model = model_for(Capabilities(profile, limits=True), ["clock"])
-    for one in (*model.scenarios.values(), *model.plain_scenarios(Random(0), 1).values()):
+    scenarios = scenarios_for(Capabilities(profile, limits=True), ["clock"])
+    for one in (*scenarios.short.values(), *scenarios.long(Random(0), 1).values()):
         assert scenario(str(one)) == one
 
 

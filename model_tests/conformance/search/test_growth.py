@@ -107,5 +107,5 @@ def test_a_wrong_name_beside_growth_is_refused(wrong: str) -> None:
 def test_a_workload_can_be_played_in_parts() -> None:
     with opened(Target(Segments)) as backend:
         history = run_scenario(backend, scenario("fill:dead*5 fill:dead*4,skip=5")).history
-        whole = list(islice(backend.model.workloads["dead"].operations(), 9))
+        whole = list(islice(backend.scenarios.workloads["dead"].operations(), 9))
     assert [call.operation for call in history[1:10]] == whole
