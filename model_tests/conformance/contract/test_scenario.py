@@ -18,7 +18,7 @@ def test_the_parts_of_a_scenario() -> None:
     assert parsed.before == (Operation(2, "dead", "b", 200),)
     assert parsed.during[0].values({}) == {"limit": 3}
     others = Operation(2, "list"), Operation(3, "tick")
-    assert parsed.faults == (Fault(3, FaultKind.GO, others), Fault(5, FaultKind.KILL))
+    assert parsed.faults == (Fault(3, FaultKind.PAUSE, others), Fault(5, FaultKind.KILL))
     assert str(parsed) == text
 
 

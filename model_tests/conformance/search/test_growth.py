@@ -32,7 +32,7 @@ def test_each_new_step_of_a_store_gets_a_scenario_at_its_size() -> None:
     report = run(Target(Segments), Options(["calls"], "growth-tasks"))
     assert report.exit_code == 0 and report.growth is not None
     rare_calls = report.growth.rare_calls
-    segment, first, second, *_ = sorted((rare.step for rare in rare_calls), key=lambda s: s.calls)
+    segment, first, second, *_ = sorted((rare.call for rare in rare_calls), key=lambda s: s.number)
     assert segment.actions == [Action.CREATE, Action.WRITE, Action.SYNC]
     assert segment.stored_bytes == pytest.approx(SEGMENT_BYTES, rel=0.25)
     assert first.stored_bytes == pytest.approx(SEGMENT_BYTES * SEGMENTS_MAX, rel=0.25)
@@ -76,7 +76,7 @@ def test_a_store_that_waits_until_no_task_is_due_gets_to_compact() -> None:
 
     report = run(Target(Waits), Options(["calls"], "growth-tasks"))
     assert report.exit_code == 0 and report.growth is not None
-    assert any(Action.RENAME in rare.step.actions for rare in report.growth.rare_calls)
+    assert any(Action.RENAME in rare.call.actions for rare in report.growth.rare_calls)
 
 
 @pytest.mark.slow
@@ -85,7 +85,7 @@ def test_an_empty_outbox_gets_a_scenario_although_it_compacts_like_any_other() -
         report = run(Target(queue), Options(["calls"], "growth-items,growth-empty"))
 
     assert report.growth is not None
-    shapes = {rare.step.workload: rare.step.shape for rare in report.growth.rare_calls}
+    shapes = {rare.call.workload: rare.call.shape for rare in report.growth.rare_calls}
     assert shapes["empty"] == shapes["items"]
 
 
