@@ -10,9 +10,9 @@ import operator
 from collections import Counter
 from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass
-from functools import reduce
+from functools import partial, reduce
 
-from lychgate_conformance.contract.linearizability import Effect, Violation
+from lychgate_conformance.contract.linearizability import Effect, Statement, Violation
 
 Record = tuple[Hashable, Hashable]
 """An id and its content."""
@@ -40,9 +40,7 @@ class Records:
         in_every_list = reduce(operator.and_, counts)
         missing = list(in_every_list - shown_ids)
         if missing:
-            text = f"{self.named(missing[0])} is lost"
-            remark = f"{self._label(missing[0])} is missing"
-            return Violation(Effect.LOST, self.adder, text, remark=remark, record_id=missing[0])
+            return self.wrong(missing[0], Effect.LOST, self.adder, "is lost", "is missing")
 
         in_some_list = reduce(operator.or_, counts)
         surplus = list(shown_ids - in_some_list)
@@ -54,33 +52,27 @@ class Records:
         for key, content in shown:
             if (key, content) not in known:
                 expected = dict(known)[key]
-                text = f"{self.named(key)} holds {short(content)}, and not {short(expected)}"
-                remark = f"{self._label(key)} has the wrong content"
-                return Violation(Effect.CHANGED, self.adder, text, remark=remark, record_id=key)
+                text = f"holds {short(content)}, and not {short(expected)}"
+                return self.wrong(key, Effect.CHANGED, self.adder, text, "has the wrong content")
         return None
 
     def _surplus(self, key: Hashable, shown: Sequence[Record]) -> Violation:
         """Describe an id that a read has shown more often than any state has it."""
         contents = [content for shown_key, content in shown if shown_key == key]
-        remark = f"{self._label(key)} should not be there"
-        if len(contents) > 1:
-            remark = f"{self._label(key)} is there too often"
+        remark = "is there too often" if len(contents) > 1 else "should not be there"
 
         # Equal copies are one record that was stored twice. Otherwise an old record has come back.
         if len(set(contents)) < len(contents):
-            text = f"{self.named(key)} is there twice"
-            return Violation(Effect.DUPLICATED, self.adder, text, remark=remark, record_id=key)
-        text = f"{self.named(key)} is there, although it was removed or never added"
-        return Violation(Effect.CAME_BACK, self.remover, text, remark=remark, record_id=key)
+            return self.wrong(key, Effect.DUPLICATED, self.adder, "is there twice", remark)
+        text = "is there, although it was removed or never added"
+        return self.wrong(key, Effect.CAME_BACK, self.remover, text, remark)
 
-    def _label(self, key: Hashable) -> str:
-        """Name a record as a history does. A bare number would read like a count."""
-        if isinstance(key, str):
-            return short(key, 24)
-        return f"{self.noun} {key}"
-
-    def named(self, key: Hashable) -> str:
-        return f"the {self.noun} {short(key, 40)}"
+    def wrong(
+        self, key: Hashable, effect: Effect, method: str, text: str, remark: str
+    ) -> Violation:
+        """Return the violation for one record, which is the subject of `text` and of `remark`."""
+        about = partial(Statement, self.noun, key)
+        return Violation(effect, method, about(text), remark=about(remark))
 
 
 def expected_one_of(results: Iterable[str]) -> str:
