@@ -6,6 +6,7 @@ the change that the fsync would force.
 
 from __future__ import annotations
 
+from collections.abc import Set
 from dataclasses import dataclass, replace
 
 from lychgate_conformance.contract.linearizability import Effect, Violation
@@ -43,7 +44,7 @@ class BadState:
     def needs_page_end(self) -> bool:
         """Whether the recovery fails in this way only if a record ends at a page boundary."""
         recorded = self.crashes.replay.with_recorded_lengths(self.cut)
-        return _symptom(self.crashes, recorded) != _symptom(self.crashes, self.cut)
+        return not _fail_alike(self.crashes, recorded, self.cut)
 
 
 def find_cause(
@@ -52,12 +53,12 @@ def find_cause(
     """Make a bad state as small as possible, and name its cause and the fsync that it lacks."""
     nothing_lost = timeline.losing(cut.at, ())
     if crashes.is_bad(nothing_lost):  # An fsync only prevents losses, so none can help here.
-        return _despite_syncs(crashes, _earliest(crashes, timeline, nothing_lost)), None
+        return _other_cause(crashes, _earliest(crashes, timeline, nothing_lost)), None
 
     blamed = blame(timeline, cut, crashes.is_bad)
     sync = blamed.sync
     if sync is None:  # The state may also be that of an earlier moment, with nothing lost.
-        return _despite_syncs(crashes, _earliest(crashes, timeline, blamed.cut)), None
+        return _other_cause(crashes, _earliest(crashes, timeline, blamed.cut)), None
 
     cut = _without_harmless_losses(crashes, timeline, blamed.cut, sync)
     lost = _first_loss(crashes, cut, sync)
@@ -124,6 +125,10 @@ def _first_loss(crashes: Crashes, cut: Cut, sync: MissingSync) -> Change:
 # --- no further fsync would help ------------------------------------------------------------------
 
 
+def _fail_alike(crashes: Crashes, cut: Cut, other: Cut) -> bool:
+    return _symptom(crashes, cut) == _symptom(crashes, other)
+
+
 def _symptom(crashes: Crashes, cut: Cut) -> tuple[Effect, list[bool]] | None:
     """Return the effect of a bad state, and for each call of the recovery whether it shows that."""
     violation = crashes.violation(cut)
@@ -141,43 +146,43 @@ def _earliest(crashes: Crashes, timeline: Timeline, cut: Cut) -> Cut:
         earlier = timeline.losing(moment, ())
         if not crashes.is_bad(earlier):
             break
-        if has_failed_sync and _symptom(crashes, earlier) != _symptom(crashes, cut):
+        if has_failed_sync and not _fail_alike(crashes, earlier, cut):
             break  # A failed fsync also leaves a torn write, which may show another bug.
         cut = earlier
     return cut
 
 
-def _despite_syncs(crashes: Crashes, cut: Cut) -> BadState:
+def _other_cause(crashes: Crashes, cut: Cut) -> BadState:
     """Blame a bad state that no fsync rules out on a failed fsync, or on the crash's moment."""
-    changes = crashes.replay.changes
-    has_lost_data = any(isinstance(changes[number], DataOp) for number in cut.lost)
-    is_torn = cut.tear is not None or has_lost_data
+    timeline = crashes.timeline
+    discarded_at = {number: at for number, at in timeline.discarded.items() if at <= cut.at}
+    if not _is_repaired_by(crashes, cut, discarded_at.keys()):
+        return _interruption(crashes, cut)
 
-    # A failed fsync discards changes. It is a suspect if the state is good once it has them back.
-    discarded_at = {}
-    for number, moment in crashes.timeline.discarded.items():
-        if moment <= cut.at:
-            discarded_at[number] = moment
-    restored = cut._replace(lost=cut.lost.difference(discarded_at))
+    # The state lacks what a failed fsync has discarded. Does the harm need that failure?
+    before_sync = within(timeline, cut, min(discarded_at.values()) - 1)
+    if not _fail_alike(crashes, before_sync, cut):
+        return _failed_sync(crashes, cut)
 
-    if discarded_at and not crashes.is_bad(restored):
-        # It is not the cause if the same loss does the same harm right before it.
-        before_sync = within(crashes.timeline, cut, min(discarded_at.values()) - 1)
-        if _symptom(crashes, before_sync) != _symptom(crashes, cut):
-            return _failed_sync(crashes, cut)
+    # A crash before the fsync does the same harm. Does the harm need the discarded change?
+    change = crashes.replay.changes[min(discarded_at)]
+    before_change = timeline.losing(change.index, ())
+    if not _fail_alike(crashes, before_change, cut):
+        return _unfinished(crashes, before_sync, change, _is_torn(crashes, cut))
 
-        # Nor is the discarded change, if a crash does that harm even before the change is made.
-        first_discarded = changes[min(discarded_at)]
-        before_change = crashes.timeline.losing(first_discarded.index, ())
-        if _symptom(crashes, before_change) == _symptom(crashes, cut):
-            return _despite_syncs(crashes, _earliest(crashes, crashes.timeline, before_change))
-        return _unfinished(crashes, before_sync, first_discarded, is_torn)
+    # It needs neither, so the store was already unsafe before that change.
+    return _interruption(crashes, _earliest(crashes, timeline, before_change))
 
-    if cut.at > 0:
-        last_before_crash = crashes.recording.disk.log[cut.at - 1]
-        if isinstance(last_before_crash, Change):
-            return _unfinished(crashes, cut, last_before_crash, is_torn)
-    return _between_calls(crashes, cut)
+
+def _is_repaired_by(crashes: Crashes, cut: Cut, changes: Set[int]) -> bool:
+    """Tell whether a bad state becomes good if it keeps the changes with these numbers."""
+    return bool(changes) and not crashes.is_bad(cut._replace(lost=cut.lost.difference(changes)))
+
+
+def _is_torn(crashes: Crashes, cut: Cut) -> bool:
+    """Tell whether a crash has lost written data, and not only names."""
+    lost = (crashes.replay.changes[number] for number in cut.lost)
+    return cut.tear is not None or any(isinstance(change, DataOp) for change in lost)
 
 
 def _unfinished(crashes: Crashes, cut: Cut, last: Change, is_torn: bool) -> BadState:
@@ -195,8 +200,12 @@ def _unfinished(crashes: Crashes, cut: Cut, last: Change, is_torn: bool) -> BadS
     return BadState(crashes, cut, pattern.operation, Cause(trigger, text, pattern.file))
 
 
-def _between_calls(crashes: Crashes, cut: Cut) -> BadState:
-    """Name the cause of a bad state that has interrupted no change."""
+def _interruption(crashes: Crashes, cut: Cut) -> BadState:
+    """Blame a bad state on its moment, which follows a change or else lies between two calls."""
+    last = crashes.recording.disk.log[cut.at - 1] if cut.at > 0 else None
+    if isinstance(last, Change):
+        return _unfinished(crashes, cut, last, _is_torn(crashes, cut))
+
     last_finished = max(0, crashes.finished_calls(cut.at) - 1)
     operation = crashes.run.history[last_finished].method
     text = f"Right after {operation} has replied, even a crash that loses no write does harm."
