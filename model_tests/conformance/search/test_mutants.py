@@ -10,7 +10,7 @@ from dataclasses import replace
 
 import pytest
 
-from lychgate_conformance import Finding, Options, Target
+from lychgate_conformance import Options, Target
 from lychgate_conformance.mutants import Mutant, catalogue
 from lychgate_conformance.search.schedule import Schedule
 from lychgate_conformance.suite import opened
@@ -36,6 +36,10 @@ BROKEN_DESIGNS = re.findall(
 BUGS_OF_RAGE = ("trusts-the-renamer", "trusts-a-failed-fsync")
 WORK_OF_A_MINUTE = 130_000
 """The work, in the unit of `budget.WORK_OF`, that took about 45 processor seconds on `Disk`."""
+
+
+class Found(Exception):
+    """The signal that ends a run at the expected finding."""
 
 
 def weekly_except(quick: Collection[str], names: Iterable[str]) -> list[object]:
@@ -77,18 +81,20 @@ def test_each_design_that_tlc_rejects_has_a_mutant_unless_no_backend_can_have_it
 )
 def test_the_first_minute_of_a_default_run_finds_a_broken_design(name: str) -> None:
     """We advise a minute for each change. The test counts work, so it needs no clock."""
-    findings: list[Finding] = []
+    catch = trial.catch_of(MUTANTS[name])
     with MUTANTS[name].running() as program, opened(Target(program)) as backend:
-        schedule = Schedule(backend, Options(fail_fast=True))
+        schedule = Schedule(backend, Options())
 
-        def check_work(*_: object) -> None:
-            work = sum(result.work_done for result in schedule.results())
-            assert work <= WORK_OF_A_MINUTE, "the minute has ended without a finding"
+        def after_step(*_: object) -> None:
+            results = schedule.results()
+            assert sum(result.work_done for result in results) <= WORK_OF_A_MINUTE
 
-        schedule.run(check_work, findings.append, deadline=math.inf)
+            # The bug may have several effects, but its own kind of test must show one.
+            if any(failure.kind == catch.kind for result in results for failure in result.failures):
+                raise Found
 
-    # The bug may have several effects, but the same kind of fault must bring it out.
-    assert trial.catch_of(MUTANTS[name]).kind in [finding.kind for finding in findings]
+        with pytest.raises(Found):
+            schedule.run(after_step, lambda _: None, deadline=math.inf)
 
 
 @pytest.mark.slow
