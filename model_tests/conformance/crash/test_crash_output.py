@@ -141,7 +141,7 @@ def test_no_terminal_code_hides_a_report(tmp_path: Path) -> None:
     codes = [
         *("\x1b[?1h\x1b=", "\x1b(B\x1b[m", "\x1b7", "\ufeff"),
         *("\x1b]0;title\a", "\x1b]8;;file:f\x1b\\", "\x1bP+q544e\x1b\\"),
-        *("50%\r", "50%\x1b[2K\x1b[1G"),
+        *("50%\r", "50%\x1b[2K\x1b[1G", "|\b", "|\x1b[1D"),
     ]
     output = "".join(f"{code}saved\n{code}not saved\n" for code in codes)
     run = _run(tmp_path, f"os.write(1, {output.encode()!r})", success="^saved$")
