@@ -53,12 +53,12 @@ def find_cause(
     """Make a bad state as small as possible, and name its cause and the fsync that it lacks."""
     nothing_lost = timeline.losing(cut.at, ())
     if crashes.is_bad(nothing_lost):  # An fsync only prevents losses, so none can help here.
-        return _other_cause(crashes, _earliest(crashes, timeline, nothing_lost)), None
+        return _find_other_cause(crashes, _earliest(crashes, timeline, nothing_lost)), None
 
     blamed = blame(timeline, cut, crashes.is_bad)
     sync = blamed.sync
     if sync is None:  # The state may also be that of an earlier moment, with nothing lost.
-        return _other_cause(crashes, _earliest(crashes, timeline, blamed.cut)), None
+        return _find_other_cause(crashes, _earliest(crashes, timeline, blamed.cut)), None
 
     cut = _without_harmless_losses(crashes, timeline, blamed.cut, sync)
     lost = _first_loss(crashes, cut, sync)
@@ -152,7 +152,7 @@ def _earliest(crashes: Crashes, timeline: Timeline, cut: Cut) -> Cut:
     return cut
 
 
-def _other_cause(crashes: Crashes, cut: Cut) -> BadState:
+def _find_other_cause(crashes: Crashes, cut: Cut) -> BadState:
     """Blame a bad state that no fsync rules out on a failed fsync, or on the crash's moment."""
     timeline = crashes.timeline
     discarded_at = {number: at for number, at in timeline.discarded.items() if at <= cut.at}
