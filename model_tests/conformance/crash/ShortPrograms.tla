@@ -16,7 +16,8 @@ INSTANCE FileSystem WITH
 OnFile(fs, verb, name, k) ==
   CASE verb = "append"      -> {FsAppend(fs, "fd", <<k, k>>)}
     [] verb = "overwrite"   -> {FsWrite(fs, "fd", 0, <<k, k>>)}
-    [] verb = "truncate"    -> {IF FsContent(fs, "fd") = << >> THEN fs ELSE FsTruncate(fs, "fd", 1)}
+    [] verb = "truncate"    -> {FsTruncate(fs, "fd", 1)}
+    [] verb = "extend"      -> {FsTruncate(fs, "fd", Len(FsContent(fs, "fd")) + 1)}
     [] verb = "fsync"       -> {FsSync(fs, "fd")}
     [] verb = "fsync fails" -> FsSyncFails(fs, "fd")
     [] verb = "unlink"      -> {FsUnlink(fs, name)}

@@ -35,10 +35,11 @@ Files = frozenset[tuple[str, tuple[int, ...]]]
 
 START = crash_state_of({"f": bytes([9, 9])})
 POWER_CUT = ("power cut", "")
-ON_CONTENT = ("append", "overwrite", "truncate", "fsync", "fsync fails")
+ON_CONTENT = ("append", "overwrite", "truncate", "extend", "fsync", "fsync fails")
 ON_DIRECTORY = [("fsync", ""), ("fsync fails", "")]
 EVERY_CALL = [*product((*ON_CONTENT, "unlink", "rename"), "fg"), *ON_DIRECTORY, POWER_CUT]
 ON_ONE_FILE = [*product(ON_CONTENT, "f"), POWER_CUT]
+ON_SIZE = [*product(("truncate", "extend", "fsync"), "f"), POWER_CUT]
 ON_NAMES = [("append", "g"), ("fsync", "g"), *product(("unlink", "rename"), "fg"), *ON_DIRECTORY]
 
 
@@ -71,8 +72,10 @@ def make(disk: Recorder, call: Call, number: int) -> None:
     match verb:
         case "append" | "overwrite":
             disk.write(inode, size if verb == "append" else 0, bytes([number, number]))
-        case "truncate" if size:
+        case "truncate":
             disk.truncate(inode, 1)
+        case "extend":
+            disk.truncate(inode, size + 1)
         case "fsync":
             disk.sync(Scope.FILE if name else Scope.DIR, inode)
         case "fsync fails" if name:
@@ -108,10 +111,11 @@ def listed(
     ("calls", "length"),
     [
         (EVERY_CALL, 3),
+        (ON_SIZE, 4),
         pytest.param(ON_ONE_FILE, 4, marks=pytest.mark.weekly),
         pytest.param(ON_NAMES, 4, marks=pytest.mark.weekly),
     ],
-    ids=["every call", "one file", "names"],
+    ids=["every call", "size", "one file", "names"],
 )
 def test_the_lister_stays_within_the_specification(calls: list[Call], length: int) -> None:
     """A cell is one byte, and the disk writes either single cells or whole files atomically.
