@@ -112,3 +112,26 @@ def test_a_model_that_holds_checks_what_the_others_of_its_module_check() -> None
         if name not in own.checked and name not in model.about
     }
     assert not missing
+
+
+def test_each_example_of_the_file_system_has_every_fault_on() -> None:
+    """Readers copy these constants, and TLC would then pass a design that has a real bug."""
+    every_fault = (
+        "TornWrites <- TRUE",
+        "NulTails <- TRUE",
+        "StaleTails <- TRUE",
+        'FailModes <- {"keep", "drop", "revert"}',
+    )
+    patterns = ("*.md", "docs/**/*.md", "spec/**/*.md", "spec/**/*.tla")
+    examples = [
+        (path, instance)
+        for pattern in patterns
+        for path in ROOT.glob(pattern)
+        for instance in re.findall(
+            r"(?s)INSTANCE FileSystem\s+WITH.*?\n\n", path.read_text("utf-8")
+        )
+    ]
+    assert examples
+    for path, instance in examples:
+        for fault in every_fault:
+            assert fault in instance, f"an example in {path} lacks {fault}"

@@ -13,7 +13,8 @@ VARIABLES fs, pc  \* the file system, and the number of the program's next step
 
 INSTANCE FileSystem WITH
   Names <- {"file", "new"}, Inodes <- 1..2, Fds <- {"f"}, Nul <- "NUL", AtomicRename <- TRUE,
-  HonestFsync <- TRUE, TornWrites <- TRUE, NulTails <- TRUE, StaleTails <- FALSE, FailModes <- {}
+  HonestFsync <- TRUE, TornWrites <- TRUE, NulTails <- TRUE, StaleTails <- TRUE,
+  FailModes <- {"keep", "drop", "revert"}
 
 Right       == <<"create", "write", "fsync", "rename", "fsync directory">>
 NoFsync     == <<"create", "write", "rename", "fsync directory">>
