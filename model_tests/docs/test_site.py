@@ -88,6 +88,7 @@ def test_the_site_builds_without_a_warning_and_works(tmp_path: Path, tab: Page) 
         check_the_search(site, unwatched)
     check_the_links_to_the_puzzle(site, tab)
     check_the_table_of_guarantees(site, tab)
+    check_that_no_label_is_faint(chapters()[0], site, tab)
     for chapter in chapters()[:5]:  # The last chapter begins with two counterexamples instead.
         check_that_a_switch_is_in_view_at_once(chapter, site, tab)
     for chapter in chapters():
@@ -157,6 +158,14 @@ def check_that_a_switch_is_in_view_at_once(chapter: Chapter, site: Path, tab: Pa
     buttons = tab.locator(f'.stepper[aria-label="{chapter.title}"] > .steps button')
     is_marked = [label.endswith("switch") for label in buttons.all_inner_texts()]
     assert is_marked == [bool(step.switch) for step in chapter.steps]
+
+
+def check_that_no_label_is_faint(chapter: Chapter, site: Path, tab: Page) -> None:
+    """The theme makes small text translucent, and our grey labels would then be hard to read."""
+    visit(tab, site / f"docs/explanation/how-it-works/{chapter.name}.html", "?labels")
+    labels = tab.locator(".steps small, .place > small")
+    opacities = labels.evaluate_all("all => all.map(label => getComputedStyle(label).opacity)")
+    assert set(opacities) == {"1"}
 
 
 def check_that_no_line_of_code_wraps(chapter: Chapter, site: Path, tab: Page) -> None:
