@@ -11,7 +11,7 @@ from typing import Any, cast
 from lychgate.core.lock import FLAG_BYTES
 from lychgate_conformance.powercut.micro_ops import Node
 from lychgate_conformance.powercut.state import DIRECTORY, crash_state_of
-from lychgate_tools.simulator.fs import SimFs
+from lychgate_tools.simulator.fs import GuardedFs, SimFs
 from lychgate_tools.simulator.machine import Machine
 from model_tests.harness.scheduler import Process, Scheduler
 from model_tests.harness.stepping import SteppingFs
@@ -29,7 +29,7 @@ def any_errno(random: Random) -> int:
     return random.choice(3 * usual + rare)
 
 
-class HostFs(SimFs):
+class HostFs(GuardedFs):
     """A file system whose `sleep` takes three seconds, so that a wait for a lock soon ends."""
 
     def sleep(self, seconds: float) -> None:

@@ -9,9 +9,11 @@ from pathlib import Path
 from typing import Any
 
 import hypothesis.strategies as st
-from hypothesis import given, settings
+import pytest
+from hypothesis import example, given, settings
 
-from lychgate.core.fs import Fs, OpenMode
+from lychgate.core.fs import Fs, OpenMode, Status
+from lychgate.core.posix import PosixFs
 from lychgate.disk.os_fs import OsFs
 from lychgate_conformance.powercut.state import (
     DIRECTORY,
@@ -20,7 +22,7 @@ from lychgate_conformance.powercut.state import (
     cached_state,
     crash_state_of,
 )
-from lychgate_tools.simulator.fs import SimFs
+from lychgate_tools.simulator.fs import GuardedFs, SimFs
 from lychgate_tools.simulator.machine import Machine
 from model_tests.harness.profiles import scaled
 
@@ -97,7 +99,9 @@ class Side:
         if name == "close":
             fds.remove(words[0])
         if name == "status":
-            return getattr(result, "size"), oct(getattr(result, "mode"))
+            assert isinstance(result, Status)
+            is_directory = result.mode == 0o700
+            return DIRECTORY if is_directory else (result.size, oct(result.mode))
         return result
 
 
@@ -112,13 +116,20 @@ def real_files(root: Path) -> dict[str, Content]:
     return found
 
 
+@pytest.mark.parametrize(("simulated_fs", "real_fs"), [(SimFs, PosixFs), (GuardedFs, OsFs)])
+@example([OpenMode.APPEND], [("rename", 0, "a", "b"), ("fsync", 0, 0)])
+@example([OpenMode.APPEND] * 2, [("append", 1, 0, b"x"), ("fsync", 0, 0), ("truncate", 0, 0, 1)])
+@example([], [("open", 0, "link", OpenMode.READ), ("is_named", 0, 0, "link"), ("read", 0, 0, 0, 1)])
 @settings(max_examples=scaled(150))
 @given(
     st.lists(st.sampled_from(OpenMode), min_size=2, max_size=4),
     st.lists(CALLS, min_size=10, max_size=30),
 )
 def test_the_simulator_behaves_as_linux_does(
-    modes: list[OpenMode], calls: list[tuple[Any, ...]]
+    simulated_fs: type[SimFs],
+    real_fs: type[PosixFs],
+    modes: list[OpenMode],
+    calls: list[tuple[Any, ...]],
 ) -> None:
     """Both systems give the same results and errors, and end with the same files (F1)."""
     with tempfile.TemporaryDirectory() as directory:
@@ -138,17 +149,19 @@ def test_the_simulator_behaves_as_linux_does(
                 }
             )
         )
-        real_processes = [OsFs(), OsFs()]
-        real = Side(directory, list(real_processes))
-        simulated = Side("/d", [SimFs(world), SimFs(world)])
+        real = Side(directory, [real_fs(), real_fs()])
+        simulated = Side("/d", [simulated_fs(world), simulated_fs(world)])
         try:
             # Random calls alone seldom give one file several descriptors.
             opens = [("open", number % 2, "a", mode) for number, mode in enumerate(modes)]
             for call in [*opens, *calls]:
-                assert simulated.do(*call) == real.do(*call), call
+                expected = real.do(*call)
+                if expected is not DIRECTORY:  # We do not simulate a directory's size and mode.
+                    assert simulated.do(*call) == expected, call
             image = cached_state(world.disk)
             seen = dict(zip(image.paths, image.contents, strict=True))
             assert {path[2:]: c for path, c in seen.items() if path != "d"} == real_files(root)
         finally:
-            for fs in real_processes:
-                fs.close_all()
+            for fs, fds in zip(real.processes, real.fds, strict=True):
+                for fd in fds:
+                    fs.close(fd)

@@ -9,7 +9,7 @@ import pytest
 from lychgate.core.fs import OpenMode
 from lychgate_conformance.powercut.state import DIRECTORY, Symlink, cached_state, crash_state_of
 from lychgate_tools.simulator.faults import Lasting, Loss, SimulatedFault
-from lychgate_tools.simulator.fs import SimFs
+from lychgate_tools.simulator.fs import GuardedFs, SimFs
 from lychgate_tools.simulator.machine import Crashed, Machine
 
 
@@ -110,7 +110,7 @@ def test_open_modes_and_their_errors() -> None:
         ("/d/missing", OpenMode.READ, errno.ENOENT),
         ("/d/missing", OpenMode.APPEND, errno.ENOENT),
         ("/d/file", OpenMode.CREATE_NEW, errno.EEXIST),
-        ("/d", OpenMode.READ, errno.EISDIR),
+        ("/d", OpenMode.APPEND, errno.EISDIR),
         ("/none/file", OpenMode.LOCK, errno.ENOENT),
         ("/d/file/below", OpenMode.READ, errno.ENOTDIR),
         ("/d/" + "n" * 256, OpenMode.LOCK, errno.ENAMETOOLONG),
@@ -132,7 +132,7 @@ def test_symlinks_are_followed_on_the_way_and_not_at_the_end() -> None:
     world = Machine(
         crash_state_of({"real/file": b"1", "way": Symlink("/real"), "a": Symlink("real")})
     )
-    fs = SimFs(world)
+    fs = GuardedFs(world)
     assert fs.resolve("/way/file") == "/real/file"
     fd = fs.open("/way/file", OpenMode.APPEND)
     assert fs.is_named(fd, "/way/file") and fs.is_named(fd, "/real/file")

@@ -28,7 +28,7 @@ from lychgate.delivery.results import ItemView
 from lychgate.delivery.segments import segment_name
 from lychgate.disk.os_fs import ResolvingFs
 from lychgate_conformance.powercut.state import cached_state, crash_state_of
-from lychgate_tools.simulator.fs import SimFs
+from lychgate_tools.simulator.fs import GuardedFs
 from lychgate_tools.simulator.machine import Machine
 
 PATH = "/q"
@@ -60,7 +60,7 @@ def open_queue(fs: ResolvingFs, limits: Capacity = LIMITS) -> DeliveryQueue:
 def made(script: list[str], limits: Capacity = LIMITS, closed: bool = True) -> Files:
     """Return the files that a new queue leaves after the calls in `script`."""
     machine = Machine(crash_state_of({}))
-    queue = open_queue(SimFs(machine), limits)
+    queue = open_queue(GuardedFs(machine), limits)
     claim = None
     for word in script:
         if word == "claim":
@@ -85,7 +85,7 @@ def opened(
 ) -> tuple[FoundItems | DeliveryError, Opening, Files]:
     """Open a queue on these files. Return its items or its error, its report, and the new files."""
     machine = Machine(crash_state_of(files), boot=boot)
-    fs = SimFs(machine)
+    fs = GuardedFs(machine)
     try:
         queue = open_queue(fs, limits)
     except DeliveryError as error:

@@ -6,7 +6,7 @@ from lychgate.delivery.errors import Result
 from lychgate.delivery.limits import Capacity
 from lychgate.delivery.results import Claim, Enqueued
 from lychgate_conformance.powercut.state import crash_state_of
-from lychgate_tools.simulator.fs import SimFs
+from lychgate_tools.simulator.fs import GuardedFs
 from lychgate_tools.simulator.machine import Machine
 from model_tests.engine.delivery.delivery_damage import LIMITS, open_queue
 
@@ -16,7 +16,7 @@ class Desk:
 
     def __init__(self, limits: Capacity = LIMITS, machine: Machine | None = None) -> None:
         self.machine = machine or Machine(crash_state_of({}))
-        self.fs = SimFs(self.machine)
+        self.fs = GuardedFs(self.machine)
         self.queue = open_queue(self.fs, limits)
 
     def enqueue(self, payload: bytes = b"a") -> Enqueued:

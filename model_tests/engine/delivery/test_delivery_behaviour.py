@@ -12,7 +12,7 @@ from lychgate.delivery.results import ItemView
 from lychgate.errors import ClosedError
 from lychgate_conformance.powercut.state import cached_state, crash_state_of
 from lychgate_tools.simulator.faults import SimulatedFault
-from lychgate_tools.simulator.fs import SimFs
+from lychgate_tools.simulator.fs import GuardedFs
 from lychgate_tools.simulator.machine import Machine
 from model_tests.engine.delivery.delivery_damage import COMPACTED, PATH, WIDE, made, open_queue
 from model_tests.engine.delivery.delivery_desk import Desk
@@ -183,7 +183,7 @@ def test_second_is_locked_out() -> None:
 def test_replaced_lock_is_noticed() -> None:
     """A lock does not count if its file was deleted between `open` and `flock` (L3, D24)."""
     machine = Machine(crash_state_of({}))
-    fs = SimFs(machine)
+    fs = GuardedFs(machine)
 
     def delete_lock_file(call: str, size: int) -> None:
         if call == "try_lock":
