@@ -24,7 +24,6 @@ from lychgate import Disk
 from lychgate.core.fs import OpenMode, Status
 from lychgate.disk.os_fs import OsFs
 from model_tests.engine.step_names import step_of
-from model_tests.harness.scheduler import SystemCall
 
 R = TypeVar("R")
 
@@ -85,7 +84,7 @@ class FaultyFs(OsFs):
 
     def _call(self, name: str, call: Callable[..., R], *args: Any) -> R:
         path = self._places[args[0]][0] if args[0] in self._places else str(args[0])
-        self.steps.append(step_of(SystemCall(name, path, args)).action)
+        self.steps.append(step_of(name, path))
         fault = self._due(name)
         if fault is None or fault.error is None:
             return call(*args)
