@@ -19,7 +19,7 @@ from lychgate_dev.run import judge, page
 from lychgate_dev.run.judge import Reports
 from lychgate_dev.run.outcomes import Outcome
 from lychgate_dev.run.parts import main_parts
-from lychgate_dev.run.protocols import MODEL, MODELS, PROTOCOLS, SCENARIOS, Protocol
+from lychgate_dev.run.protocols import MODEL, MODELS, PROTOCOLS, SCENARIOS
 from lychgate_dev.run.result import Result
 from lychgate_tools.tlc import cfg
 from lychgate_tools.tlc.spec_dir import TlcModel, own_spec
@@ -70,7 +70,7 @@ def passing(has_strace: bool = True) -> Any:
     """Return reports in which every model and scenario that `./run` chooses has passed."""
     models = [_passed_model(own_spec().model(name)) for name in MODELS]
     tlc = {"models": models, "not_checked": [], "dead_actions": [], "dead_clauses": []}
-    actions = ["PowerCut", *(action for protocol in PROTOCOLS for action in protocol.actions)]
+    actions = ["PowerCut", *(action for protocol in PROTOCOLS for action in protocol.actions())]
     shares = {action: {"taken": 2, "edges": 10} for action in actions}
     machine = _machine_report(failure="", taken=36, edges=180, actions=shares)
     guarantees = [_guarantee(kind, has_strace or kind is not Kind.POWER_CUT) for kind in Kind]
@@ -105,15 +105,6 @@ def with_runs(kind: str, name: str, passed: int, failed: int) -> Reports:
     reports: Reports = passing()
     guarantee_of(reports, kind)["scenarios"][name] = {"passed": passed, "failed": failed}
     return reports
-
-
-@pytest.mark.parametrize("protocol", PROTOCOLS, ids=lambda it: it.name)
-def test_a_protocol_has_the_actions_of_its_section_of_the_specification(protocol: Protocol) -> None:
-    sections = re.split(r"(?m)^(?=\\\* [A-Z ]+\. |-{4})", own_spec().modules()[MODEL])
-    [section] = [it for it in sections if re.match(rf"\\\* (THE )?{protocol.name.upper()}\.", it)]
-    definitions = re.findall(r"(?m)^(\w+)(?:\(.*?\))? +==(.*(?:\n .*)*)", section)
-    actions = {name for name, body in definitions if "UNCHANGED" in body}
-    assert set(protocol.actions) == actions - {"Adopt", "TimeOut"}
 
 
 def test_a_run_chooses_everything_that_the_verdicts_need() -> None:

@@ -190,14 +190,15 @@ def _machine(protocol: Protocol, report: Report | None) -> Verdict:
     if any(row["failure"] for row in walks):
         return _MACHINE_FAILED
 
+    actions = protocol.actions()
     evidence = []
     for row in walks:
-        taken = _transitions(row, protocol.actions, "taken")
+        taken = _transitions(row, actions, "taken")
         if taken:
-            coverage = walk.coverage(taken, _transitions(row, protocol.actions, "edges"))
+            coverage = walk.coverage(taken, _transitions(row, actions, "edges"))
             evidence.append(Evidence(Status.PASSED, f"`{row['model']}`: {coverage}, no mismatch"))
 
-    for action in protocol.actions:
+    for action in actions:
         if not any(_transitions(row, [action], "taken") for row in walks):
             evidence.append(Evidence(Status.NOT_CHECKED, f"`{action}`: never taken"))
     return Verdict(evidence)
