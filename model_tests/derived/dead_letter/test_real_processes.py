@@ -22,6 +22,7 @@ from lychgate_tools.tlc import toolchain
 from lychgate_tools.tlc.runner import Runner, TlcTask
 from lychgate_tools.tlc.spec_dir import own_spec
 from lychgate_tools.tlc.values import render
+from model_tests.derived.dead_letter.test_step_names import step_names
 from model_tests.harness.disk_files import LIVE, LOCK, LOG, as_file, waiting_tasks
 
 pytestmark = pytest.mark.slow
@@ -182,11 +183,8 @@ INVARIANTS MutualExclusion NoLoss RemovalIsDurable
 
 
 def test_tlc_accepts_the_trace(trace: list[Event]) -> None:
-    expected = (
-        "Start GiveUp Delete Lock TimeOut Unlock ReadFlag SetFlag ClearFlag Repair Write Fsync "
-        "Copy FsyncCopy Rename FsyncDir Enqueue RemoveFromWal TakeOver Kill KillInWrite"
-    )
-    assert {event.action for event in trace} == set(expected.split())
+    others = {"Start", "GiveUp", "Delete", "Enqueue", "TimeOut", "Kill", "KillInWrite"}
+    assert {event.action for event in trace} == step_names() | others
     assert accepted_steps(trace) == len(trace)
 
 

@@ -88,7 +88,8 @@ class _Run:
         names = disk.nodes[ROOT].entries
         live = disk.nodes[names["dead"]]
 
-        # Any other action, such as taking the lock, leaves these files as they are.
+        # These steps need no case, because they leave both files as they are: "Lock", "Unlock",
+        # "ReadFlag", "SetFlag", "ClearFlag", "RemoveFromWal" and "TakeOver".
         match action:
             case "Repair" if live.data and not live.data.endswith(b"\n"):
                 disk.truncate(live.number, live.data.rfind(b"\n") + 1)
