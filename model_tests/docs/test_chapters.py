@@ -6,19 +6,22 @@ import re
 import shutil
 import subprocess
 import sys
+from argparse import Namespace
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from lychgate_conformance.mutants import catalogue, planted
 from lychgate_conformance.mutants.edits import Edit
-from lychgate_dev.chapters import evidence, excerpts, markdown, traces
+from lychgate_dev.chapters import command, evidence, excerpts, markdown, traces
 from lychgate_dev.chapters.chapter import CORE, ROOT, Chapter, Switch, chapters, operators, switches
 from lychgate_tools.tlc.spec_dir import own_spec
 from lychgate_tools.traces import sources
 from lychgate_tools.traces.from_dead_letter import MODULE_PATH
 from lychgate_tools.traces.trace import Difference
 from lychgate_tools.ui import UserError
+from model_tests.derived.dead_letter.test_step_names import step_names
 
 FOLDER = ROOT / markdown.FOLDER
 AGAIN = "This is out of date. Run ./dev chapters."
@@ -59,6 +62,17 @@ def test_a_story_that_the_specification_forbids_is_an_error() -> None:
     task = evidence.story(replace(chapter, steps=both_lock))
     with pytest.raises(UserError, match="TLC could not follow"):
         evidence.run_tlc(task)
+
+
+@pytest.mark.slow
+def test_nothing_is_written_while_the_engine_disagrees_with_the_specification(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(command, "ROOT", tmp_path)
+    monkeypatch.setattr(evidence, "FILE", tmp_path / "evidence.json")
+    with planted(catalogue()["no-fsync-dir"]), pytest.raises(UserError, match="skips FsyncDir"):
+        command.run(Namespace(all=False, json=False))
+    assert not list(tmp_path.iterdir())
 
 
 def test_indentation_makes_evidence_outdated_but_a_comment_does_not() -> None:
@@ -116,10 +130,8 @@ def test_every_step_shows_its_action(chapter: Chapter) -> None:
 
 
 def test_every_step_of_the_programs_is_shown_with_its_code_and_every_switch_once() -> None:
-    programs = excerpts.source(MODULE_PATH).partition("Program ==")[0].partition("PROGRAMS")[2]
     shown = [step for chapter in chapters() for step in chapter.steps]
-    names = set(re.findall(r'"(\w+)"', programs))
-    assert names <= {step.name for step in shown}
+    names = step_names()
     assert all(step.code for step in shown if step.name in names)
     assert sorted(step.switch for step in shown if step.switch) == sorted(switches())
 
@@ -193,7 +205,7 @@ def test_the_exercise_has_the_result_of_its_solution(chapter: Chapter, tmp_path:
     exercise = chapter.exercise
     shutil.copytree(ROOT / "spec", tmp_path / "spec")
     (tmp_path / "spec" / exercise.module).write_text(exercise.solved(), encoding="utf-8")
-    command = [sys.executable, "-m", "lychgate_tools.cli", "check", "--trace", exercise.model]
-    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
+    check = [sys.executable, "-m", "lychgate_tools.cli", "check", "--trace", exercise.model]
+    done = subprocess.run(check, cwd=tmp_path, capture_output=True, text=True)
     violated = exercise.verdict.removeprefix("violates ")
     assert f"{violated} is violated" in done.stdout, done.stdout + done.stderr

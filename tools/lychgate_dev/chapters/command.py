@@ -2,7 +2,7 @@
 
 Run it after a change of the core, of DeadLetter.tla, or of the texts in
 tools/lychgate_dev/chapters/text. It runs TLC and Hypothesis again only for the evidence that is out
-of date.
+of date. It writes nothing if the unbroken engine disagrees with the specification.
 """
 
 from __future__ import annotations
@@ -27,6 +27,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     """Record the outdated results of TLC and Hypothesis again, and write all chapters."""
+    evidence.check_the_unbroken_engine()
+
     # Forget the results that no chapter shows any more, or with `--all` every result.
     needed = {*evidence.tlc_tasks(), *evidence.machine_switches()}
     entries = {}

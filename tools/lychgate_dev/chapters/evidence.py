@@ -60,6 +60,22 @@ def machine_switches() -> dict[str, Switch]:
     return {name: switch for name, switch in switches().items() if switch.machine_model}
 
 
+def check_the_unbroken_engine() -> None:
+    """Raise `UserError` if it fails the machine, since a chapter would blame a switch for that."""
+    from model_tests.harness import jobs  # The site and `--help` must work without Hypothesis.
+
+    models = [switch.machine_model for switch in machine_switches().values()]
+    report = jobs.walk(walked=models, minimal=[], sampled=[], examples=0, jobs=1)
+    for row in report["models"]:
+        if row["failure"]:
+            raise UserError(
+                "nothing was written, because the unbroken engine disagrees with the specification "
+                f"({row['error']}). Run `./test step_names` to find a file that lacks a step, "
+                f"and `./dev walk {row['model']}` to see the failure.",
+                ExitCode.FAILED,
+            )
+
+
 def outdated(entries: dict[str, Entry]) -> dict[str, Callable[[], Entry]]:
     """Return a function for each entry that is missing or out of date, which records it anew."""
     from model_tests.harness import jobs  # The site and `--help` must work without Hypothesis.
