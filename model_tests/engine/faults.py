@@ -23,7 +23,7 @@ from typing import Any, TypeVar
 from lychgate import Disk
 from lychgate.core.fs import OpenMode, Status
 from lychgate.disk.os_fs import OsFs
-from model_tests.engine.step_names import step_of
+from model_tests.engine.call_labels import label_of
 
 R = TypeVar("R")
 
@@ -84,7 +84,7 @@ class FaultyFs(OsFs):
 
     def _call(self, name: str, call: Callable[..., R], *args: Any) -> R:
         path = self._places[args[0]][0] if args[0] in self._places else str(args[0])
-        self.steps.append(step_of(name, path))
+        self.steps.append(label_of(name, path))
         fault = self._due(name)
         if fault is None or fault.error is None:
             return call(*args)

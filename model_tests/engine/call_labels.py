@@ -53,7 +53,7 @@ NAMINGS = (
 """The first row that fits gives the label."""
 
 
-def step_of(call: str, path: str) -> str:
+def label_of(call: str, path: str) -> str:
     """Return the label of a system call that this thread is about to make."""
     kind = _kind_of(path)
     functions = {frame.f_code.co_name for frame, _ in walk_stack(inspect.currentframe())}
