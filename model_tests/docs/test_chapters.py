@@ -21,7 +21,7 @@ from lychgate_tools.traces import sources
 from lychgate_tools.traces.from_dead_letter import MODULE_PATH
 from lychgate_tools.traces.trace import Difference
 from lychgate_tools.ui import UserError
-from model_tests.derived.dead_letter.test_step_names import step_names
+from model_tests.derived.dead_letter.support.steps import step_names
 
 FOLDER = ROOT / markdown.FOLDER
 AGAIN = "This is out of date. Run ./dev chapters."

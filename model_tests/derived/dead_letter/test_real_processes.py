@@ -22,7 +22,7 @@ from lychgate_tools.tlc import toolchain
 from lychgate_tools.tlc.runner import Runner, TlcTask
 from lychgate_tools.tlc.spec_dir import own_spec
 from lychgate_tools.tlc.values import render
-from model_tests.derived.dead_letter.test_step_names import step_names
+from model_tests.derived.dead_letter.support.steps import step_names
 from model_tests.harness.disk_files import LIVE, LOCK, LOG, as_file, waiting_tasks
 
 pytestmark = pytest.mark.slow

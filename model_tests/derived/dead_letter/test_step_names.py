@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 
 from lychgate_dev.run.protocols import PROTOCOLS
-from lychgate_tools.tlc.spec_text import read_module
+from model_tests.derived.dead_letter.support.steps import step_names
 from model_tests.harness.paths import ROOT
 
 MODULE = "spec/DeadLetter.tla"
@@ -24,11 +24,6 @@ PLACES = (  # Each row has some files, a pattern that one must contain, and what
     ("tools/lychgate_dev/chapters/file_systems.py", '"{step}"', "a case or a comment in _take"),
     ("tools/lychgate_dev/chapters/text/*.toml", r"action = .{step}\(", "a step in a chapter"),
 )
-
-
-def step_names() -> set[str]:
-    module = read_module(_text_of(MODULE))
-    return set(re.findall(r'"(\w+)"', module.definitions["StepNames"].body))
 
 
 def _text_of(files: str) -> str:
