@@ -136,6 +136,7 @@ class Pool:
         self._lanes = lanes
         self._borrowers: list[_Borrower] = []
         self._last_used: WeakKeyDictionary[Connection, float] = WeakKeyDictionary()
+        self._closing = 0  # This many connections have left their lanes, but are still open.
         self._is_forking = False
         self._owner_pid = self._clock.pid()
 
@@ -158,6 +159,9 @@ class Pool:
             lanes = self._lanes.values()
             self._free.wait_for(lambda: not any(lane.in_use for lane in lanes), _FORK_WAIT_S)
         self.close_idle()
+
+        with self._free:  # Another thread may have begun to close them before we did.
+            self._free.wait_for(lambda: not self._closing, _FORK_WAIT_S)
 
     def go_on(self) -> None:
         """After the fork, let the parent open connections again."""
@@ -376,11 +380,18 @@ class Pool:
             idle = [connection for lane in self._lanes.values() for connection in lane.idle]
             for lane in self._lanes.values():
                 lane.idle.clear()
-        for connection in idle:
-            _close_quietly(connection)
+            self._closing += len(idle)
+
+        try:
+            for connection in idle:
+                _close_quietly(connection)
+        finally:
+            with self._free:
+                self._closing -= len(idle)
+                self._free.notify_all()
 
     def close(self) -> None:
-        """Close the idle connections now, and the others when their calls end. This never waits."""
+        """Close the idle connections now, and the others when their calls end."""
         self._notice_fork()
         with self._free:
             self._closed = True

@@ -1,0 +1,164 @@
+"""On SQLite, acknowledged tasks survive disk errors that outlast a reconnect, and a power cut.
+
+The conformance suite fails only one system call before a power cut, so these tests use a real ext4.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+import subprocess
+import sys
+import threading
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, suppress
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from lychgate import Sql, SqlError
+from lychgate.sql.options import driver_of
+from lychgate.sql.schema import apply
+from lychgate_tools.cli import main
+from model_tests.sql.failing_disk import FailingDisk, filled
+
+LARGE = "x" * 400_000  # This task needs new blocks, in the log and in the database.
+
+
+@pytest.fixture
+def disk(tmp_path: Path) -> Iterator[FailingDisk]:
+    with ExitStack() as cleanup:
+        yield FailingDisk(tmp_path, cleanup)
+
+
+@pytest.fixture
+def url(disk: FailingDisk) -> str:
+    address = f"sqlite:///{disk.root}/tasks.db"
+    apply(driver_of(address, str))
+    return address
+
+
+@pytest.fixture
+def backend(url: str) -> Iterator[Sql]:
+    with Sql(url) as opened:
+        yield opened
+
+
+def fail_a_commit(backend: Sql) -> None:
+    with pytest.raises(SqlError, match=r"SQLITE_IOERR_FSYNC.*lychgate sql status"):
+        backend.add_task(LARGE)
+
+
+def survivors(disk: FailingDisk) -> set[str]:
+    """Cut the power, check that the database is intact, and return the ids of its tasks."""
+    with closing(sqlite3.connect(disk.after_power_cut() / "tasks.db")) as database:
+        assert database.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
+        return {task_id for (task_id,) in database.execute("SELECT id FROM lychgate_tasks")}
+
+
+def test_errors_that_outlast_a_reconnect(disk: FailingDisk, backend: Sql) -> None:
+    before = backend.add_task(LARGE)
+    with disk.failing():
+        fail_a_commit(backend)
+        with suppress(SqlError):
+            backend.depth()
+
+    after = backend.add_task("after")
+    assert {before, after} <= survivors(disk)
+
+
+def test_a_migration_reports_that_it_cannot_empty_the_log(
+    disk: FailingDisk, backend: Sql, url: str
+) -> None:
+    backend.add_task(LARGE)
+    with disk.failing():
+        fail_a_commit(backend)
+        with pytest.raises(SqlError, match="SQLITE_IOERR"):
+            apply(driver_of(url, str))
+
+
+def test_a_power_cut_during_the_errors(disk: FailingDisk, backend: Sql) -> None:
+    """Half a checkpoint of the failed commit would change pages that the log cannot restore."""
+    before = backend.add_task("before")
+    with closing(sqlite3.connect(disk.root / "tasks.db")) as application:
+        application.execute("PRAGMA wal_checkpoint(TRUNCATE)")
+        application.execute("CREATE TABLE orders AS SELECT ?", [LARGE])
+
+    with disk.failing():
+        fail_a_commit(backend)
+        with suppress(SqlError):
+            backend.depth()
+        assert before in survivors(disk)
+
+
+def test_a_full_disk_after_the_errors(disk: FailingDisk, backend: Sql) -> None:
+    """No checkpoint can succeed, but the tasks stay readable, and the log gets no hole."""
+    before = backend.add_task(LARGE)
+    with disk.failing():
+        fail_a_commit(backend)
+    with filled(disk.root, spare_bytes=100_000):
+        backend.depth()
+
+    after = backend.add_task("after")
+    assert {before, after} <= survivors(disk)
+
+
+def test_the_last_other_connection_closes_while_we_connect(
+    disk: FailingDisk, backend: Sql, url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The backend opens the file to look for others, and then opens it again to use it."""
+    before = backend.add_task(LARGE)
+    other = driver_of(url, str).connect()
+    closer = threading.Thread(target=other.close)
+    real_connect = sqlite3.connect
+    opens = 0
+
+    def connect(*arguments: Any, **options: Any) -> Any:
+        nonlocal opens
+        opens += 1
+        if opens == 2:
+            closer.start()
+            closer.join(0.3)
+        return real_connect(*arguments, **options)
+
+    with disk.failing():
+        fail_a_commit(backend)
+        monkeypatch.setattr(sqlite3, "connect", connect)
+        with suppress(SqlError):
+            backend.depth()
+        closer.join()
+
+    after = backend.add_task("after")
+    assert {before, after} <= survivors(disk)
+
+
+_APPLICATION = """
+import os, sqlite3, sys, lychgate
+request = sqlite3.connect(sys.argv[1].removeprefix("sqlite:///"))
+request.execute("SELECT * FROM lychgate_schema").fetchall()
+backend = lychgate.Sql(sys.argv[1])
+print(backend.add_task("after"), flush=True)
+os._exit(0)
+"""
+
+
+@pytest.mark.parametrize("follows_advice", [True, False])
+def test_the_operator_saves_the_tasks_of_a_shared_file(
+    disk: FailingDisk, backend: Sql, url: str, follows_advice: bool
+) -> None:
+    """The application's own connection recovers the log, which lychgate cannot prevent."""
+    before = backend.add_task(LARGE)
+    with disk.failing():
+        fail_a_commit(backend)
+    after = subprocess.check_output([sys.executable, "-c", _APPLICATION, url], text=True).strip()
+
+    if follows_advice:
+        assert main(["sql", "status", url]) == 0
+        assert not (disk.root / "tasks.db-wal").exists()
+
+    # An orderly reboot does no more than this sync, which reports the old error once again.
+    subprocess.run(["sync", "-f", disk.root], check=False)
+
+    kept = survivors(disk)
+    assert before in kept
+    assert (after in kept) == follows_advice
