@@ -24,6 +24,8 @@ jobs:
       options: --privileged --init
     steps:
       - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
       - name: Let root use the checkout
         run: git config --global --add safe.directory '*'
       - run: .ci/run ${{ matrix.part }}

@@ -20,6 +20,8 @@ jobs:
     timeout-minutes: 15
     steps:
       - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
       - run: ./dev site site/
       - uses: actions/upload-pages-artifact@v5
         with:

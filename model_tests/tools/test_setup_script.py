@@ -79,6 +79,7 @@ def _go(place: Path, **more: str) -> subprocess.CompletedProcess[str]:
 
 
 FAKE = """
+[ "$1" != -P ] || shift
 echo "$*" >> "$HOME/calls"
 case "$*" in
   -V) echo Python 3.11.9 ;;
@@ -126,7 +127,7 @@ def test_the_checkout_is_linked_again_after_pip_has_installed_a_copy(place: Path
 
 @pytest.mark.skipif(shutil.which("flock") is None, reason="flock is not installed")
 def test_only_one_of_several_simultaneous_set_ups_installs(place: Path) -> None:
-    _python(place, "python3", '[ "$2" != pip ] || sleep 1' + _fake())
+    _python(place, "python3", '[ "$3" != pip ] || sleep 1' + _fake())
     path = f"{place.parent / 'bin'}:{os.environ['PATH']}"
 
     with ThreadPoolExecutor() as pool:
@@ -207,7 +208,7 @@ def test_obstacles_are_one_line(place: Path, body: str, says: str) -> None:
 @pytest.mark.skipif(find_spec("pip") is None, reason="this environment has no pip")
 def test_a_conflict_of_versions_is_not_blamed_on_the_network(place: Path) -> None:
     pip = f'"{sys.executable}" -m pip install --dry-run --no-index pytest pytest==0.1'
-    _python(place, "python3", f'[ "$2" != pip ] || exec {pip}' + _fake())
+    _python(place, "python3", f'[ "$3" != pip ] || exec {pip}' + _fake())
     message = _go(place).stderr.splitlines()[-1]
     assert "pytest==0.1" in message and "network" not in message
     assert str(place / ".venv" / "setup.log") in message

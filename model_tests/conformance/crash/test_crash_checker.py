@@ -123,3 +123,14 @@ def test_a_checker_that_is_killed_finds_no_damage(
     checker = "import os\nif os.path.exists('tmp'): os.kill(os.getpid(), 9)"
     assert main(_crash(place, ADD.format(journal=5), checker)) == 2
     assert "the checker was killed" in capfd.readouterr().err
+
+
+@pytest.mark.parametrize(("syncs", "exit_code"), [("tmp/job/a/body tmp/job/a tmp/job", 0), ("", 1)])
+def test_a_directory_moves_to_another_folder(place: Path, syncs: str, exit_code: int) -> None:
+    """Half of that rename leaves the directory, and each one within it, under two names."""
+    Path("tmp").mkdir()
+    Path("new").mkdir()
+    program = f"mkdir -p tmp/job/a; echo text > tmp/job/a/body; sync {syncs} tmp; mv tmp/job new"
+    check = "sh -c 'test -d new && { test ! -e new/job || grep -qx text new/job/a/body; }'"
+
+    assert main(["crash", "--check", check, "--", "sh", "-c", program]) == exit_code

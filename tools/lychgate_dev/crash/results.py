@@ -131,7 +131,7 @@ def _repeat(row: ProgramRow, place: Path, packages: Path) -> tuple[str, str]:
     except subprocess.CalledProcessError as error:
         return "NOT MEASURED", f"{shlex.join(error.cmd)} failed: {error.stderr.strip()[-300:]}"
 
-    command = [sys.executable, "-m", "lychgate_tools.cli", "crash", "--json", *row.options]
+    command = [sys.executable, "-P", "-m", "lychgate_tools.cli", "crash", "--json", *row.options]
     if row.check:
         checker = shlex.join(["python3", str(HERE / "programs.py")])
         command += ["--stays", "--check", f"{checker} {row.check}"]
@@ -154,7 +154,7 @@ def _environment(row: ProgramRow, place: Path, packages: Path) -> dict[str, str]
 
     if (row.pip or row.npm) and not install_dir.exists():
         if row.pip:
-            command = [sys.executable, "-m", "pip", "install", "--quiet"]
+            command = [sys.executable, "-P", "-m", "pip", "install", "--quiet"]
             command += ["--target", str(install_dir), *row.pip]
         else:
             command = ["npm", "install", "--silent", "--ignore-scripts"]

@@ -103,7 +103,7 @@ def _driver(
     place = tempfile.mkdtemp(prefix="lychgate-litmus-")
     with ours, tempfile.TemporaryFile() as stderr:
         child = subprocess.Popen(
-            [sys.executable, "-m", "lychgate_dev.real_disks.driver"],
+            [sys.executable, "-P", "-m", "lychgate_dev.real_disks.driver"],
             stdin=theirs.fileno(),
             stderr=stderr,
             start_new_session=True,  # Only we get Ctrl-C, and we then send the driver SIGTERM.

@@ -73,7 +73,7 @@ def measure_release(release: str) -> Measured:
     command = ["lychgate", "conform", "--preload", bug.adapter, "--only", _KIND]
 
     with tempfile.TemporaryDirectory(prefix="lychgate-release-") as directory:
-        subprocess.run([sys.executable, "-m", "venv", directory], check=True)
+        subprocess.run([sys.executable, "-P", "-m", "venv", directory], check=True)
         programs = Path(directory, "bin")
         installation = _run(programs, install_command(release))
         if installation.returncode != 0:

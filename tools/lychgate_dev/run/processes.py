@@ -19,8 +19,8 @@ from lychgate_tools.ui import Progress
 _GRACE_S = 1.2  # After Ctrl-C, a child has this long to clean up.
 _RUN_ID = "LYCHGATE_RUN"
 _PROGRAMS = {
-    "lychgate": (sys.executable, "-m", "lychgate_tools.cli"),
-    "./dev": (sys.executable, "-m", "lychgate_dev.cli"),
+    "lychgate": (sys.executable, "-P", "-m", "lychgate_tools.cli"),
+    "./dev": (sys.executable, "-P", "-m", "lychgate_dev.cli"),
     "./test": (str(CHECKOUT / "test"),),
 }
 

@@ -80,7 +80,15 @@ def _run_sphinx(target: Path) -> list[str]:
             path.write_text(text, encoding="utf-8")
         shutil.copytree(ROOT / _IMAGES, Path(sources, _IMAGES), dirs_exist_ok=True)
 
-        command = [sys.executable, "-m", "sphinx", "--fail-on-warning", "--quiet", "--no-color"]
+        command = [
+            sys.executable,
+            "-P",
+            "-m",
+            "sphinx",
+            "--fail-on-warning",
+            "--quiet",
+            "--no-color",
+        ]
         command += ["--conf-dir", str(Path(__file__).parent), "--doctree-dir", f"{sources}/.trees"]
         sphinx = subprocess.run([*command, sources, str(target)], stderr=subprocess.PIPE, text=True)
 

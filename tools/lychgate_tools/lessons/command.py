@@ -24,7 +24,7 @@ from lychgate_tools.ui import (
 EXAMPLE = """lychgate explain --list
   lychgate explain ghost-inode
   lychgate explain ghost-inode --page ghost.html
-  lychgate explain unlinked-lock-file --run /tmp/lesson
+  lychgate explain unlinked-lock-file --run ~/lesson
 
 On a terminal, the command waits for your guess before it shows the answer.
 
