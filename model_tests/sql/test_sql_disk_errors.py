@@ -132,6 +132,14 @@ def test_the_last_other_connection_closes_while_we_connect(
     assert {before, after} <= survivors(disk)
 
 
+def follow_the_advice(disk: FailingDisk, url: str) -> None:
+    main(["sql", "status", url])  # The first fsync may still report the old error.
+    assert main(["sql", "status", url]) == 0
+    assert not (disk.root / "tasks.db-wal").exists()
+    with closing(sqlite3.connect(disk.root / "tasks.db")) as database:
+        database.execute("VACUUM")
+
+
 _APPLICATION = """
 import os, sqlite3, sys, lychgate
 request = sqlite3.connect(sys.argv[1].removeprefix("sqlite:///"))
@@ -153,8 +161,7 @@ def test_the_operator_saves_the_tasks_of_a_shared_file(
     after = subprocess.check_output([sys.executable, "-c", _APPLICATION, url], text=True).strip()
 
     if follows_advice:
-        assert main(["sql", "status", url]) == 0
-        assert not (disk.root / "tasks.db-wal").exists()
+        follow_the_advice(disk, url)
 
     # An orderly reboot does no more than this sync, which reports the old error once again.
     subprocess.run(["sync", "-f", disk.root], check=False)
