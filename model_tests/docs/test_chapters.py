@@ -61,7 +61,7 @@ def test_a_story_that_the_specification_forbids_is_an_error() -> None:
     both_lock = [chapter.steps[0], second]
     task = evidence.story(replace(chapter, steps=both_lock))
     with pytest.raises(UserError, match="TLC could not follow"):
-        evidence.run_tlc(task)
+        evidence.run_tlc("Story", task)
 
 
 @pytest.mark.slow

@@ -249,3 +249,9 @@ def test_processes_never_draw_the_same_bytes() -> None:
             drawn |= {fs.random(8) for _ in range(3)}
     assert len(drawn) == 12
     assert SimFs(Machine()).random(8) == SimFs(Machine()).random(8)
+
+
+@pytest.mark.parametrize("path", ["/", "/d", "/d/", "/d/.", "/d/.."])
+def test_a_directory_opens_for_an_fsync_under_any_spelling(path: str) -> None:
+    fs = SimFs(Machine(crash_state_of({"d/file": b"1"})))
+    fs.fsync(fs.open(path, OpenMode.READ))

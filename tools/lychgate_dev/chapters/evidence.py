@@ -85,7 +85,7 @@ def outdated(entries: dict[str, Entry]) -> dict[str, Callable[[], Entry]]:
     for name, task in tlc_tasks().items():
         recorded = entries.get(name, {})
         if recorded.get("digest") != _digest(task):
-            stale[name] = partial(run_tlc, task)
+            stale[name] = partial(run_tlc, name, task)
 
     # A result of Hypothesis stays valid as long as its steps end in the same error.
     for name, switch in machine_switches().items():
@@ -156,7 +156,7 @@ def _digest(task: TlcTask) -> str:
     return hashlib.sha256("\n".join(lines).encode()).hexdigest()[:16]
 
 
-def run_tlc(task: TlcTask) -> Entry:
+def run_tlc(name: str, task: TlcTask) -> Entry:
     """Run TLC. Each state of the entry has its action, and only the variables that have changed."""
     with Runner(toolchain.find()) as runner:
         verdict = runner.run(task).verdict
@@ -164,8 +164,9 @@ def run_tlc(task: TlcTask) -> Entry:
     # TLC prints states only for a violation, so every task of the chapters is made to end in one.
     if verdict.outcome != "violates":
         raise UserError(
-            f"TLC could not follow {task.root} to its end: {verdict.summary} {verdict.detail}. "
-            "Correct the chapter's steps in tools/lychgate_dev/chapters/text.",
+            f"TLC could not follow {name} to its end: {verdict.summary} {verdict.detail}. "
+            "If that is a broken design, see with `lychgate check` whether it is still broken. "
+            "Otherwise correct the chapter's steps in tools/lychgate_dev/chapters/text.",
             ExitCode.FAILED,
         )
 
