@@ -15,6 +15,7 @@ from collections.abc import Mapping
 from typing import Any, ClassVar
 
 from lychgate import ClaimLost
+from lychgate_conformance.store_helpers import dead_record
 
 TABLE = """CREATE TABLE IF NOT EXISTS jobs (
     id INTEGER PRIMARY KEY AUTOINCREMENT, value, due, owner, claimed_at, failed DEFAULT 0)"""
@@ -139,6 +140,38 @@ class HandoffInTwoSteps(JobTable):
         self.change(task_id, "DELETE FROM jobs")
         insert = "INSERT INTO jobs (id, value, failed) VALUES (?, ?, 1)"
         self.sql(insert, int(task_id), json.dumps(details[0]))
+
+
+class TwoTables(JobTable):
+    """A correct variant. Like Symfony Messenger, it moves a failed job in two transactions."""
+
+    capabilities = {**JobTable.capabilities, "atomic_handoff": False}
+
+    def __init__(self, **arguments: Any) -> None:
+        super().__init__(**arguments)
+        self.sql("CREATE TABLE IF NOT EXISTS failed (id, record)")
+
+    def give_up(self, task_id: str, *details: object) -> None:
+        self.add_dead_task(task_id, *details)
+        self.remove_task(task_id)
+
+    def add_dead_task(self, task_id: str, *details: Any) -> None:
+        record = json.dumps(dead_record(task_id, *details))
+        self.sql("INSERT INTO failed VALUES (?, ?)", json.dumps(task_id), record)
+
+    def list_dead_tasks(self, *, limit: int | None, offset: int) -> list[Any]:
+        rows = self.sql("SELECT record FROM failed ORDER BY rowid DESC")[offset:][:limit]
+        return [json.loads(record) for (record,) in rows]
+
+    def remove_dead_tasks(self, task_ids: list[str]) -> int:
+        delete = f"DELETE FROM failed WHERE id IN ({','.join('?' * len(task_ids))}) RETURNING id"
+        return len(set(self.sql(delete, *map(json.dumps, task_ids))))
+
+
+class TwoTablesRemovingFirst(TwoTables):
+    def give_up(self, task_id: str, *details: object) -> None:
+        self.remove_task(task_id)
+        self.add_dead_task(task_id, *details)
 
 
 class AtMostOnce(JobTable):
