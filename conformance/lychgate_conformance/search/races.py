@@ -65,7 +65,7 @@ RACES = {
         "a task that their sweeps free",
         [
             _phase(f"{_OWNED} {_TIME_PASSES}", f"{_TICKS} {_CLAIMS}"),
-            _phase("wait", f"{_TICKS} {_CLAIMS}"),  # A store may need a second sweep.
+            _phase("wait", f"{_TICKS} {_CLAIMS}"),  # A store may need a second `tick`.
         ],
     ),
 }

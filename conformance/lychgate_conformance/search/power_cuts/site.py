@@ -1,7 +1,7 @@
 """What a crash hits: the files that the workers write, or the server that holds their store.
 
-This is the only module of the search that asks whether there is a server. A server must start again
-for each crash state, which is slow, so it gets less of everything.
+This is the only module of the search that asks whether the suite runs a server. That must start
+again for each crash state, which is slow, so it gets less of everything.
 """
 
 from __future__ import annotations
