@@ -21,6 +21,9 @@ KINDS = ("memory", "disk", "sqlite", "seven", "aio-disk")
 PATIENCE_S = 60.0
 """Only a failing test waits this long."""
 
+START = 1_800_000_000.0
+"""Manual clocks start at this time, so that a test sees the same times in each run."""
+
 JOB = {"task": "?", "args": [], "kwargs": {}, "enqueued_at": 0, "attempts": 0, "crashes": 0}
 
 _SEVEN = (
@@ -33,7 +36,7 @@ class App:
     """One store and the queues that are opened on it. All queues share a registry and a clock."""
 
     def __init__(self, kind: str, path: Path, stack: ExitStack) -> None:
-        self.kind, self.tasks, self.clock = kind, Registry(), ManualClock()
+        self.kind, self.tasks, self.clock = kind, Registry(), ManualClock(START)
         self._path, self._stack, self._memory = path, stack, Memory()
         self._runner = stack.enter_context(asyncio.Runner())
         self._url = f"sqlite:///{path}/tasks.db"

@@ -47,3 +47,9 @@ def test_memory_rejects_what_the_disk_rejects(
             with pytest.raises(Refused):
                 backend.add_task(task, due, task_id)
             assert backend.pending_tasks() == []
+
+
+def test_the_clock_starts_at_the_time_of_the_host(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("time.time", lambda: 1234.5)
+    assert ManualClock().now() == 1234
+    assert ManualClock(0).now() == 0

@@ -19,7 +19,7 @@ from lychgate.stats import Stats
 from lychgate.store import Slot
 from lychgate.testing import ManualClock
 from lychgate.threads import OsThreads
-from model_tests.engine.queue_apps import PATIENCE_S
+from model_tests.engine.queue_apps import PATIENCE_S, START
 from model_tests.harness.database import interrupt_all
 
 
@@ -28,7 +28,7 @@ def test_errors_are_logged_ever_more_rarely(
     is_flapping: bool, caplog: pytest.LogCaptureFixture
 ) -> None:
     """Each error has another text. A later outage begins anew, and gets a traceback of its own."""
-    clock = ManualClock()
+    clock = ManualClock(START)
     outage_log = OutageLog("It", clock, OsThreads())
 
     for _ in range(2):
@@ -52,7 +52,7 @@ def test_errors_are_logged_ever_more_rarely(
 
 
 def test_an_outage_hides_no_error_of_another_class(caplog: pytest.LogCaptureFixture) -> None:
-    outage_log = OutageLog("It", ManualClock(), OsThreads())
+    outage_log = OutageLog("It", ManualClock(START), OsThreads())
     for error in (OSError(), KeyError(), OSError(), KeyError()):
         outage_log.report_failure(error)
 
@@ -61,7 +61,7 @@ def test_an_outage_hides_no_error_of_another_class(caplog: pytest.LogCaptureFixt
 
 
 def test_an_outage_lasts_while_any_caller_fails(caplog: pytest.LogCaptureFixture) -> None:
-    outage_log = OutageLog("It", ManualClock(), OsThreads())
+    outage_log = OutageLog("It", ManualClock(START), OsThreads())
     for caller in (1, 2):
         outage_log.report_failure(OSError("down"), caller)
 
@@ -89,7 +89,7 @@ def test_a_worker_counts_each_error_and_logs_the_outage(
     monkeypatch.setattr(backend, "adopt_tasks", failing_three_times([]))
     monkeypatch.setattr("lychgate.queue.worker.ERROR_PAUSE_S", 0.0)
 
-    with Queue(backend, clock=ManualClock()) as queue:
+    with Queue(backend, clock=ManualClock(START)) as queue:
         queue.run(until_idle=True)
         assert queue.stats()["queue_store_errors"] == 3
     assert caplog.messages == lines_of_an_outage("Access to the store")
@@ -107,7 +107,7 @@ def test_failing_ticks_are_one_outage(
         successes.release()
         return now
 
-    ticker = Ticker(tick, ManualClock(), OsThreads(), Stats())
+    ticker = Ticker(tick, ManualClock(START), OsThreads(), Stats())
     with closing(ticker):
         with ticker.changing():
             pass
@@ -125,7 +125,7 @@ def test_failing_adoptions_are_one_outage(
     monkeypatch.setattr(backend, "adopt_tasks", failing_three_times([]))
     monkeypatch.setattr("lychgate.queue.backend_store.ADOPT_EVERY_S", 0.0)
 
-    with Queue(backend, Limits(concurrency=1), registry=tasks, clock=ManualClock()) as queue:
+    with Queue(backend, Limits(concurrency=1), registry=tasks, clock=ManualClock(START)) as queue:
         for _ in range(4):
             queue.enqueue(work)
         queue.run(until_idle=True)
@@ -143,7 +143,7 @@ def test_a_silent_worker_is_not_declared_dead(
 
     with Queue(backend, registry=tasks) as queue:
         task_id = queue.enqueue(work)
-        assert backend.as_store(ManualClock()).claim(Slot("silent", 0))
+        assert backend.as_store(ManualClock(START)).claim(Slot("silent", 0))
         interrupt_all(backend)
         queue.run(until_idle=True)
     assert f"{task_id} (work) died, froze or was cut off" in caplog.text

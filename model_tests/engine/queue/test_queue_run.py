@@ -46,7 +46,7 @@ from lychgate import (
 from lychgate.core.lines import seal
 from lychgate.records import JSON
 from lychgate.testing import ManualClock, Memory
-from model_tests.engine.queue_apps import JOB, PATIENCE_S, App
+from model_tests.engine.queue_apps import JOB, PATIENCE_S, START, App
 
 ONE = Limits(concurrency=1)
 
@@ -203,7 +203,7 @@ def test_a_task_of_an_unknown_codec_waits_for_the_time_out_too(tmp_path: Path) -
     class Newer:
         name, dumps, loads = "newer", staticmethod(JSON.dumps), staticmethod(JSON.loads)
 
-    clock = ManualClock()
+    clock = ManualClock(START)
     with Disk(tmp_path, codec=Newer()) as disk:
         disk.add_task(7)
     for seconds, waiting in (9000, [7]), (200, [7]), (200, []):

@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 
 from lychgate.queue.timetable import Timetable
 from lychgate.testing import ManualClock
+from model_tests.engine.queue_apps import START
 
 MINUTES, ERRORS = st.integers(1, 60), st.integers(-60, 60)
 
@@ -23,7 +24,7 @@ def test_a_task_is_due_once_either_clock_has_reached_its_time(
     delays: list[int], changes: list[tuple[int, int]]
 ) -> None:
     """While the tasks wait, the wall clock gets one error after another, and time passes."""
-    clock = WrongClock()
+    clock = WrongClock(START)
     table, start = Timetable(clock), clock.now()
     for number, delay in enumerate(delays):
         table.add(str(number), start + 60 * delay)
