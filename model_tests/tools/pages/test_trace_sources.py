@@ -126,3 +126,21 @@ def test_a_file_that_never_changes_is_drawn() -> None:
         _state("Delete", f"fs = [dir |-> [index |-> 0, rows |-> 2], {rest}]"),
     )
     assert "rows: [" in _drawn("AtomicReplace", TlcVerdict("violates", "Whole", trace=states))
+
+
+@pytest.mark.parametrize(
+    ("model", "cells", "is_damaged"),
+    [
+        ("AtomicReplace", '<<1, 7>>, 0, "0", "<p>"', False),
+        ("AtomicReplace", '"NUL"', True),
+        ("DeadLetterOnDisk", '"a>"', True),
+    ],
+)
+def test_only_what_the_model_means_as_damage_is_called_so(
+    model: str, cells: str, is_damaged: bool
+) -> None:
+    inode = f"[mem |-> <<{cells}>>, disk |-> {{<< <<{cells}>> >>}}]"
+    rest = "dir |-> [log |-> 1], dirs |-> {[log |-> 1]}, fd |-> [f |-> 0], lk |-> {}"
+    states = (_state("Initial predicate", f"fs = [ino |-> <<{inode}>>, {rest}]"),)
+    text = _drawn(model, TlcVerdict("violates", "Whole", trace=states))
+    assert ("damaged" in text) == is_damaged
