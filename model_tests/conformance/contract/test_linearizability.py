@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from lychgate_conformance.contract.linearizability import (
-    Effect,
-)
+from lychgate_conformance.contract.linearizability import Call, Effect
+from lychgate_conformance.contract.scenario import Operation
 from model_tests.conformance.contract.written_history import FAILED, History
 
 
@@ -216,3 +215,11 @@ def test_a_failed_removal_may_show_for_one_id_at_once_and_for_another_later(
     history.add("list", [added | error | {"failed_at": 0, "enqueued_at": None}])
     history.add("list", [])
     assert history.effect() is effect
+
+
+@pytest.mark.parametrize("declared", [{}, {"pending_scope": "claimed"}, {"profile": "delivery"}])
+def test_no_model_accepts_a_method_that_it_does_not_know(declared: dict[str, str]) -> None:
+    history = History(**declared)
+    history.calls.append(Call(Operation(1, "count"), 1, {"do": "count"}, 1, 2, {"ok": 999}))
+    with pytest.raises(AssertionError, match="no rule judges count"):
+        history.effect()
