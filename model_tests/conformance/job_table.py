@@ -125,6 +125,12 @@ class Renewing(JobTable):
             self.sql("UPDATE jobs SET claimed_at = ? WHERE id = ?", time.time(), int(task_id))
 
 
+class WithoutFind(JobTable):
+    @property
+    def find_dead_task(self) -> Any:
+        raise AttributeError("find_dead_task")  # The store lacks this optional method.
+
+
 class RetryKeepsItsClaim(JobTable):
     def retry(self, task_id: str, due: float) -> None:
         self.change(task_id, "UPDATE jobs SET due = ?", due)
