@@ -191,6 +191,7 @@ def test_an_empty_directory_can_be_named(place: Path) -> None:
         (_fake(bare=1), "has no venv module"),
         (_fake(broken=1), "python -m venv failed: disk full"),
         (_fake(offline=1), "ERROR: no such host"),
+        (_fake(offline=1).replace("3.11.9", "3.16.0"), "need Python 3.11 to 3.15"),
     ],
 )
 def test_obstacles_are_one_line(place: Path, body: str, says: str) -> None:
@@ -229,6 +230,12 @@ def _normal(name: str) -> str:
 def test_newer_python_under_another_name(place: Path) -> None:
     _python(place, "python3", _fake(old=1))
     _python(place, "python3.12", _fake())
+    assert _go(place).stdout == "working\n"
+
+
+def test_a_python_that_has_the_pinned_packages_is_preferred(place: Path) -> None:
+    _python(place, "python3", _fake(offline=1).replace("3.11.9", "3.16.0"))
+    _python(place, "python3.11", _fake())
     assert _go(place).stdout == "working\n"
 
 
