@@ -10,6 +10,7 @@ import pytest
 
 from lychgate_conformance import Options, Target, run
 from lychgate_conformance.contract.linearizability import Effect
+from lychgate_conformance.mutants import catalogue
 from lychgate_conformance.report.finding_text import finding_text
 from lychgate_conformance.report.known import read_known
 from lychgate_conformance.search.finding import Trigger
@@ -137,3 +138,10 @@ def test_a_loss_after_two_power_cuts_names_the_file_systems_whatever_the_first_h
     store = Target(SyncsNothingAfterReplay)
     [finding] = run(store, replace(APPEND, scenario="task:a | task:b |")).findings
     assert (finding.crashes, finding.file_systems) == (2, ("ext4", "xfs", "btrfs"))
+
+
+def test_a_cause_before_the_middle_part_is_tried_on_each_file_system() -> None:
+    options = replace(APPEND, scenario="fsync_frequency=3600 fill:backlog*215 | pending |")
+    with catalogue()["full-segment-not-synced"].running() as store:
+        [finding] = run(Target(store), options).findings
+    assert finding.file_systems == ("ext4", "xfs", "btrfs")
