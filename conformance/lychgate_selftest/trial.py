@@ -2,7 +2,8 @@
 
 The note `suite` of a mutant names a kind of interruption, a scenario and an effect. That part of
 the default run must report this effect on the mutant, and must pass on its backend without the bug.
-A note lists several scenarios if the sample of any single one may miss the bug.
+A note lists several scenarios if the sample of any single one may miss the bug, and several
+effects if luck decides which write a race loses first.
 """
 
 from __future__ import annotations
@@ -74,10 +75,10 @@ def problem(mutant: Mutant) -> str:
     return _control_problem(mutant.backend, catch.kind, catch.scenario)
 
 
-def _has_effect(report: Report, effect: str) -> bool:
-    """Tell whether any failure has this effect, even one that is grouped under another."""
+def _has_effect(report: Report, effects: str) -> bool:
+    """Tell whether any failure has one of these effects, even one grouped under another."""
     signatures = [signature for finding in report.findings for signature in finding.signatures]
-    return any(signature.effect == effect for signature in signatures)
+    return any(signature.effect in effects.split(",") for signature in signatures)
 
 
 @functools.cache

@@ -78,3 +78,12 @@ def test_a_run_with_too_many_orders_counts_as_not_judged() -> None:
     report = on_a_full_disk(" ".join(f"put:item{number}" for number in range(20)))
     assert report.exit_code == 2 and not report.findings
     assert "1 run, 1 not judged  (too many orders of calls" in as_text(report)
+
+
+def test_the_limit_of_the_check_also_holds_within_one_step() -> None:
+    history = History()
+    for number in range(30):
+        history.add(f"2/task:t{number}", f"t{number}")
+    history.add("open", is_faulted=True)  # It may have adopted any subset of these orphans.
+    with pytest.raises(CheckGivenUp):
+        history.effect()

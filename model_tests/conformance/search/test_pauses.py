@@ -14,6 +14,7 @@ import pytest
 
 from lychgate_conformance import Options, Target, run
 from lychgate_conformance.contract.linearizability import Effect
+from model_tests.conformance.small_stores import DeletesFirst
 from model_tests.harness.needs import needs_injector
 
 pytestmark = needs_injector
@@ -85,3 +86,18 @@ def test_a_sample_has_the_pause_between_two_transactions() -> None:
     options = Options(["pause"], "open 2/open | task:a |", shrinks=False, fail_fast=True)
     [finding] = run(Target(TwoTransactions), options).findings
     assert finding.effect is Effect.LOST
+
+
+class ReadsWithoutLock(DeletesFirst):
+    """Its lock keeps writers apart, but a reader can come between a deletion and the new file."""
+
+    def put(self, file: Path, text: str) -> None:
+        with open(self.folder / "lock", "w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            super().put(file, text)
+
+
+def test_a_read_does_not_wait_behind_another_call_of_its_worker() -> None:
+    target = Target(ReadsWithoutLock, {"multi_process": True, "survives_process_kill": False})
+    [finding] = run(target, Options(["pause"], "task:a | task:a |", shrinks=False)).findings
+    assert finding.effect is Effect.LOST and "go(2/pending)" in str(finding.scenario)

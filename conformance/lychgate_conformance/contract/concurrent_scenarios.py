@@ -1,0 +1,138 @@
+"""The scenarios in which threads, or a parent and its forked child, use one open task store.
+
+The suite cannot see in which order their calls take effect. A short scenario has so few calls that
+the model can try every order, so its callers may list and claim. A long one goes on until a small
+store compacts. Its callers keep to their own records, so that every order gives the same results.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from random import Random
+
+from lychgate_conformance.contract.capabilities import Capabilities
+from lychgate_conformance.contract.scenario import (
+    CHILD,
+    ConcurrentScenario,
+    Operations,
+    Round,
+    parse_operations,
+)
+
+_CYCLE = 7
+"""One scenario in this many is long. The first cycle already calls every method."""
+_ROUNDS = 6
+"""The repetitions in a long scenario. In each of them, a caller stores about 20 kB."""
+_READS = 12
+"""A read is much quicker than a change, so its caller repeats it."""
+
+
+def for_threads(
+    capabilities: Capabilities, has_give_up: bool, rng: Random, number: int
+) -> ConcurrentScenario:
+    """Return a long scenario, or a short one in which three threads write and one reads."""
+    if number % _CYCLE == 0:
+        rounds = []
+        for turn in range(_ROUNDS):
+            plans = [_own_work(capabilities, has_give_up, key, turn, rng) for key in "abcd"]
+            rounds.append(Round(plans, after=parse_operations("pending")))
+        return _long(capabilities, "", rounds)
+
+    changes = _changes(has_give_up)
+    first = changes[number % len(changes)]  # Thus even a few runs make every change.
+    chosen = zip("abc", [first, *rng.choices(changes, k=2)], strict=True)
+    writers = [_writer(capabilities, change.format(key), rng) for key, change in chosen]
+    return _short(capabilities, [*writers, _reader(capabilities, number)], rng)
+
+
+def for_forks(
+    capabilities: Capabilities, has_give_up: bool, rng: Random, number: int
+) -> ConcurrentScenario:
+    """Return a long scenario, or a short one in which the child reads or claims, and closes."""
+    parent: Operations = ()
+    child: Operations = ()
+    if number % _CYCLE == 0:
+        for turn in range(_ROUNDS):
+            parent += _own_work(capabilities, has_give_up, "a", turn, rng)
+            child += _own_work(capabilities, has_give_up, "b", turn, rng)
+        return _long(capabilities, "task dead:before", [Round([parent, _in_child(child)])])
+
+    changes = _changes(has_give_up)
+    parent = _writer(capabilities, changes[number % len(changes)].format("a"), rng)
+    if capabilities.claims and number % 2:
+        # A child holds none of its parent's tasks, so it claims its own. It also starts late.
+        outcomes = _outcomes(has_give_up)
+        rng.shuffle(outcomes)
+        child = parse_operations(f"pending {' '.join(outcomes)}".format(*"defg"))
+        for key in "bc":
+            parent += _writer(capabilities, rng.choice(changes).format(key), rng)
+    else:
+        child = _reader(capabilities, number)
+    return _short(capabilities, [parent, _in_child(child + parse_operations("close"))], rng)
+
+
+def _in_child(operations: Operations) -> Operations:
+    return tuple(replace(operation, worker=CHILD) for operation in operations)
+
+
+def _long(capabilities: Capabilities, before: str, rounds: list[Round]) -> ConcurrentScenario:
+    """Return a scenario that ends without `close`, which might restore lost records from memory."""
+    after = parse_operations("list pending exit" if capabilities.survives_restart else "")
+    rounds = [*rounds[:-1], rounds[-1]._replace(after=after)]
+    return ConcurrentScenario(parse_operations(before), rounds, is_independent=True)
+
+
+def _own_work(
+    capabilities: Capabilities, has_give_up: bool, key: str, turn: int, rng: Random
+) -> Operations:
+    """Return one caller's operations in a round. It retries and removes tasks of the last round.
+
+    Their order and sizes vary, because a compaction would otherwise always meet the same calls.
+    """
+    size = rng.randint(5000, 10_000)
+    parts = [f"done:{name}{key} task:{name}{key}*{size}" for name in "st"]
+    parts += [f"task:r{key}", f"dead:{key}{turn}", f"dead:{key}*{size} drop:{key}", "tick", "sync"]
+    if capabilities.passive_reads:
+        parts.append(f"find:{key}0")
+    if has_give_up and capabilities.caller_ids and not capabilities.claims:
+        parts.append(f"task:g{key}{turn} handoff:g{key}{turn}")  # This needs no earlier result.
+    rng.shuffle(parts)
+
+    # The first task stays, so a plain queue never has to pop items whose order nobody knows.
+    return parse_operations(f"task {' '.join(parts)}")
+
+
+def _short(capabilities: Capabilities, plans: list[Operations], rng: Random) -> ConcurrentScenario:
+    """Return a scenario whose worker holds `a` to `c`, while `d` to `g` are new and `z` is dead."""
+    before = "task:a task:b task:c task:z pending dead:z task:d task:e task:f task:g"
+    if capabilities.claims and capabilities.multi_process:  # This leaves work for a sweep.
+        before = f"4/task:h 4/pending wait tick {before} wait"
+
+    options = {"fsync_frequency": rng.choice([0, 3600])}
+    return ConcurrentScenario(parse_operations(before), [Round(plans)], options)
+
+
+def _reader(capabilities: Capabilities, number: int) -> Operations:
+    """Return a plan that repeats one read. It is empty if the store's reads change it."""
+    if not capabilities.passive_reads:
+        return ()
+    reads = parse_operations("pending list find:z")
+    return (reads[number % _CYCLE % len(reads)],) * _READS
+
+
+def _writer(capabilities: Capabilities, change: str, rng: Random) -> Operations:
+    """Return a plan that changes only one record, so that a list need not be a snapshot."""
+    other = rng.choice(["tick", "sync", "pending"] if capabilities.claims else ["tick", "sync"])
+    return parse_operations(rng.choice([f"{change} {other}", f"{other} {change}"]))
+
+
+def _changes(has_give_up: bool) -> list[str]:
+    return ["task", "drop:z", *_outcomes(has_give_up)]
+
+
+def _outcomes(has_give_up: bool) -> list[str]:
+    """Return all that a worker can do with a task that it holds, whose key replaces the `{}`."""
+    outcomes = ["task:{}", "done:{}", "dead:{}"]
+    if has_give_up:
+        outcomes.append("handoff:{}")
+    return outcomes

@@ -1,0 +1,153 @@
+"""Threads and forks blame the right party. No bug here needs luck, as it shows in any order."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import sys
+import threading
+import time
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from examples import plain_sqlite
+from lychgate_conformance import Options, Report, Target, run
+from lychgate_conformance.adapter.plain_store import KeyValue
+from lychgate_conformance.contract.linearizability import Effect
+from lychgate_conformance.mutants.stores.control import Control
+from lychgate_conformance.report.text import as_text
+from lychgate_conformance.search import budget
+from model_tests.conformance.contract.written_history import History
+from model_tests.harness.needs import needs_injector
+
+pytestmark = needs_injector
+
+
+@pytest.fixture(autouse=True)
+def only_the_first_runs(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(budget, "CONCURRENT_RUNS", budget.FIRST_CONCURRENT_RUNS)
+
+
+def with_threads(target: Target) -> Report:
+    return run(target, Options(["threads"], shrinks=False))
+
+
+@pytest.mark.parametrize(("reader", "effect"), [(1, Effect.LOST), (2, None)])
+def test_only_another_thread_may_miss_a_change(reader: int, effect: Effect | None) -> None:
+    history = History()
+    history.add("dead:a")
+    history.add("list", [])
+    for call, plan in zip(history.calls, (1, reader), strict=True):
+        call.plan, call.ended, call.overlaps = plan, 9, True
+    assert history.effect() is effect
+
+
+@pytest.mark.parametrize(
+    ("bug", "title"),
+    [
+        (list, "add_dead_task lost"),
+        (lambda: os._exit(9), "parallel dies"),
+        pytest.param(lambda: time.sleep(600), "parallel hangs", marks=pytest.mark.slow),
+    ],
+)
+def test_a_finding_names_the_calls_that_ran_at_once(bug: Any, title: str) -> None:
+    class Store(Control):
+        def list_dead_tasks(self, *args: Any, **page: Any) -> Any:
+            if threading.current_thread() is not threading.main_thread():
+                return bug()
+            return super().list_dead_tasks(*args, **page)
+
+    [finding] = with_threads(Target(Store)).findings
+    assert str(finding.signature) == f"threads {title}"
+    assert "list_dead_tasks (thread 4). A repeat may need several tries." in finding.cause.text
+
+
+@pytest.mark.slow
+def test_a_bug_that_needs_no_thread_is_charged_to_calls() -> None:
+    class KeepsRemoved(Control):
+        def remove_task(self, task_id: str) -> None:
+            """Do nothing, which is the bug."""
+
+    [finding] = with_threads(Target(KeepsRemoved)).findings
+    assert str(finding.signature) == "calls remove_task came-back"
+
+
+class Slow(Control):
+    mutex = threading.Lock()
+
+    def sync(self) -> None:
+        with self.mutex:
+            time.sleep(0.4)
+
+
+@pytest.mark.slow
+def test_calls_that_are_slow_only_in_sum_are_no_hang() -> None:
+    report = with_threads(Target(Slow, call_limit_s=1.0))
+    assert report.exit_code == 0, as_text(report)
+
+
+OLD_ADAPTER = """
+from lychgate_conformance.adapter.python_adapter import Adapter, serve
+from lychgate_conformance.mutants.stores.control import Control
+
+class Old(Adapter):
+    def execute(self, message):
+        for call in sum(message.get("plans", []), []):
+            if call["do"] in ("tick", "sync"):
+                {rejection}
+        return super().execute(message)
+
+serve(Old(Control, {{}}))
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("rejection", ["call['do'] = '?'", "del call['do']", "1 / 0", "exit()"])
+def test_an_adapter_may_reject_what_plans_did_not_have_at_first(rejection: str) -> None:
+    adapter = sys.executable, "-c", OLD_ADAPTER.format(rejection=rejection)
+    report = run(Target(adapter), Options(["threads", "fork"]))
+    assert report.exit_code == 0, as_text(report)
+    assert "sync after a fork, sync in threads, tick after a fork, tick in" in as_text(report)
+
+
+class SharedFifo:
+    """A correct plain queue, which has a connection for each call."""
+
+    capabilities = dict.fromkeys(("multi_thread", "multi_process", "fork_safe"), True)
+
+    def __init__(self, path: str) -> None:
+        self.path = path
+
+    def push(self, text: str) -> None:
+        self.call("push", text)
+
+    def pop(self) -> Any:
+        return self.call("pop")
+
+    def call(self, method: str, *args: str) -> Any:
+        with open(f"{self.path}.lock", "w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            with closing(plain_sqlite.Fifo(self.path)) as queue:
+                return getattr(queue, method)(*args)
+
+
+@pytest.mark.slow
+def test_a_plain_queue_is_not_read_while_others_use_it() -> None:
+    report = run(Target(SharedFifo), Options(["threads", "fork"]))
+    assert report.exit_code == 0, as_text(report)
+    assert {"pending_tasks in threads", "pending_tasks after a fork"} <= set(report.unsupported)
+
+
+def test_a_key_may_be_deleted_between_its_listing_and_its_read(tmp_path: Path) -> None:
+    class Overtaken(plain_sqlite.KeyValue):
+        def get(self, key: str) -> Any:
+            self.delete("a")
+            return super().get(key)
+
+    with closing(KeyValue(Overtaken, str(tmp_path), "p-")) as backend:
+        backend.add_task(1, task_id="a")
+        backend.add_task(2, task_id="b")
+        assert backend.pending_tasks() == [("b", 2, None)]
