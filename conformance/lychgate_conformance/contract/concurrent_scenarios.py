@@ -21,8 +21,8 @@ from lychgate_conformance.contract.scenario import (
 
 _CYCLE = 7
 """One scenario in this many is long. The first cycle already calls every method."""
-_ROUNDS = 6
-"""The repetitions in a long scenario. In each of them, a caller stores about 20 kB."""
+_TURNS = 6
+"""The turns of a long scenario. In each of them, a caller stores about 20 kB."""
 _READS = 12
 """A read is much quicker than a change, so its caller repeats it."""
 
@@ -33,10 +33,10 @@ def for_threads(
     """Return a long scenario, or a short one in which three threads write and one reads."""
     if number % _CYCLE == 0:
         rounds = []
-        for turn in range(_ROUNDS):
+        for turn in range(_TURNS):
             plans = [_own_work(capabilities, has_give_up, key, turn, rng) for key in "abcd"]
             rounds.append(Round(plans, after=parse_operations("pending")))
-        return _long(capabilities, "", rounds)
+        return _long(capabilities, "", rounds, rng)
 
     changes = _changes(has_give_up)
     first = changes[number % len(changes)]  # Thus even a few runs make every change.
@@ -52,19 +52,21 @@ def for_forks(
     parent: Operations = ()
     child: Operations = ()
     if number % _CYCLE == 0:
-        for turn in range(_ROUNDS):
+        for turn in range(_TURNS):
             parent += _own_work(capabilities, has_give_up, "a", turn, rng)
             child += _own_work(capabilities, has_give_up, "b", turn, rng)
-        return _long(capabilities, "task dead:before", [Round([parent, _in_child(child)])])
+        if number % 2 or not capabilities.survives_process_kill:  # A child runs no exit handler.
+            child += parse_operations("close")
+        return _long(capabilities, "task dead:before", [Round([parent, _in_child(child)])], rng)
 
     changes = _changes(has_give_up)
     parent = _writer(capabilities, changes[number % len(changes)].format("a"), rng)
     if capabilities.claims and number % 2:
-        # A child holds none of its parent's tasks, so it claims its own. It also starts late.
+        # A child holds none of its parent's tasks, so it claims its own.
         outcomes = _outcomes(has_give_up)
         rng.shuffle(outcomes)
         child = parse_operations(f"pending {' '.join(outcomes)}".format(*"defg"))
-        for key in "bc":
+        for key in "bc":  # The parent must stay busy for as long as its child.
             parent += _writer(capabilities, rng.choice(changes).format(key), rng)
     else:
         child = _reader(capabilities, number)
@@ -75,17 +77,19 @@ def _in_child(operations: Operations) -> Operations:
     return tuple(replace(operation, worker=CHILD) for operation in operations)
 
 
-def _long(capabilities: Capabilities, before: str, rounds: list[Round]) -> ConcurrentScenario:
+def _long(
+    capabilities: Capabilities, before: str, rounds: list[Round], rng: Random
+) -> ConcurrentScenario:
     """Return a scenario that ends without `close`, which might restore lost records from memory."""
     after = parse_operations("list pending exit" if capabilities.survives_restart else "")
     rounds = [*rounds[:-1], rounds[-1]._replace(after=after)]
-    return ConcurrentScenario(parse_operations(before), rounds, is_independent=True)
+    return ConcurrentScenario(parse_operations(before), rounds, _options(rng), is_independent=True)
 
 
 def _own_work(
     capabilities: Capabilities, has_give_up: bool, key: str, turn: int, rng: Random
 ) -> Operations:
-    """Return one caller's operations in a round. It retries and removes tasks of the last round.
+    """Return one caller's operations in a turn. It retries and removes tasks of the last turn.
 
     Their order and sizes vary, because a compaction would otherwise always meet the same calls.
     """
@@ -105,11 +109,16 @@ def _own_work(
 def _short(capabilities: Capabilities, plans: list[Operations], rng: Random) -> ConcurrentScenario:
     """Return a scenario whose worker holds `a` to `c`, while `d` to `g` are new and `z` is dead."""
     before = "task:a task:b task:c task:z pending dead:z task:d task:e task:f task:g"
-    if capabilities.claims and capabilities.multi_process:  # This leaves work for a sweep.
+    if capabilities.claims and capabilities.multi_process:  # Worker 4 is left for a sweep.
         before = f"4/task:h 4/pending wait tick {before} wait"
 
-    options = {"fsync_frequency": rng.choice([0, 3600])}
-    return ConcurrentScenario(parse_operations(before), [Round(plans)], options)
+    # With luck, this garbage brings a store so near to a compaction that the plans start it.
+    garbage = rng.choice(["task:p*10000 done:p ", "dead:p*10000 drop:p "]) * rng.randrange(12)
+    return ConcurrentScenario(parse_operations(garbage + before), [Round(plans)], _options(rng))
+
+
+def _options(rng: Random) -> dict[str, int]:
+    return {"fsync_frequency": rng.choice([0, 3600])}
 
 
 def _reader(capabilities: Capabilities, number: int) -> Operations:
@@ -127,12 +136,12 @@ def _writer(capabilities: Capabilities, change: str, rng: Random) -> Operations:
 
 
 def _changes(has_give_up: bool) -> list[str]:
-    return ["task", "drop:z", *_outcomes(has_give_up)]
+    return ["task*10000", "drop:z", *_outcomes(has_give_up)]
 
 
 def _outcomes(has_give_up: bool) -> list[str]:
     """Return all that a worker can do with a task that it holds, whose key replaces the `{}`."""
-    outcomes = ["task:{}", "done:{}", "dead:{}"]
+    outcomes = ["task:{}*10000", "done:{}", "dead:{}*10000"]
     if has_give_up:
         outcomes.append("handoff:{}")
     return outcomes

@@ -21,6 +21,7 @@ from lychgate_conformance.mutants.stores.control import Control
 from lychgate_conformance.report.text import as_text
 from lychgate_conformance.search import budget
 from model_tests.conformance.contract.written_history import History
+from model_tests.conformance.small_stores import Folder
 from model_tests.harness.needs import needs_injector
 
 pytestmark = needs_injector
@@ -84,9 +85,19 @@ class Slow(Control):
 
 
 @pytest.mark.slow
+@pytest.mark.timed
 def test_calls_that_are_slow_only_in_sum_are_no_hang() -> None:
     report = with_threads(Target(Slow, call_limit_s=1.0))
     assert report.exit_code == 0, as_text(report)
+
+
+def test_threads_do_not_share_the_event_loop_of_one_coroutine() -> None:
+    class Mixed(Folder):
+        async def sync(self) -> None:
+            """Do nothing."""
+
+    report = with_threads(Target(Mixed, {"multi_thread": True}))
+    assert report.exit_code == 2 and "lacks the feature parallel" in as_text(report)
 
 
 OLD_ADAPTER = """
