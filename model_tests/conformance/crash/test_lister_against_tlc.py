@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from itertools import product
 from pathlib import Path
+from tempfile import NamedTemporaryFile
 from typing import Any
 
 import pytest
@@ -52,10 +53,11 @@ def allowed_by_tlc(calls: Sequence[Call], length: int) -> dict[tuple[Call, ...],
         "MC": f"---- MODULE MC ----\nEXTENDS ShortPrograms\nGiven == {given}\n====\n",
     }
     config = f"INIT Init NEXT Next CONSTANTS Calls <- Given Length = {length} INVARIANT Printed"
-    with Runner(toolchain.find()) as runner:
-        run = runner.run(TlcTask(modules, "MC", config, deadlock=False))
+    with Runner(toolchain.find()) as runner, NamedTemporaryFile("r", encoding="utf-8") as printed:
+        task = TlcTask(modules, "MC", config, deadlock=False, extra=("-userFile", printed.name))
+        run = runner.run(task)
+        rows: list[Any] = [parse(str(parse(line))) for line in printed]
     assert run.verdict.summary == "ok", run.verdict.detail
-    rows: list[Any] = [parse(str(parse(it))) for it in run.output.loose if it.startswith('"<<')]
     assert len(rows) == sum(len(calls) ** it for it in range(length + 1))
     return dict(rows)
 

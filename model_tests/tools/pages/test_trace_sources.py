@@ -91,7 +91,7 @@ def test_a_specification_that_a_reader_has_edited_gets_its_page(
     (spec / "DeadLetter.tla").write_text(
         text.replace('"Fsync", ', "", 1).replace(old, new), "utf-8"
     )
-    words = ["check", "--trace", "DeadLetterAlone", "--spec", str(spec)]
+    words = ["check", "--spec", str(spec), "--trace", "DeadLetterAlone"]
     assert main([*words, "--page", str(page)]) == 1
     html = page.read_text("utf-8")
     assert "Write SetFlag ClearFlag" in buttons(page) and " ".join(words) in html

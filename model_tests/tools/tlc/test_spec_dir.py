@@ -54,7 +54,7 @@ def test_a_single_file_is_not_passed_over(
     shutil.copy(own_spec().root / "wal" / name, tmp_path)
     monkeypatch.chdir(tmp_path)
     assert nearby_spec() == Spec(tmp_path)
-    with pytest.raises(UserError, match="has no model named|belongs to no module"):
+    with pytest.raises(UserError, match="has no Wal.cfg|belongs to no module"):
         Spec(tmp_path).model("Wal")
 
 

@@ -40,6 +40,13 @@ def test_reads_what_tlc_prints(text: str, value: object) -> None:
     assert parse(render(value)) == value
 
 
+@pytest.mark.parametrize(
+    "text", ["[1a |-> 2nd]", '("a.log" :> 1)', '("1" :> 1)', "1..60", "{1, 2, 3}"]
+)
+def test_a_value_is_shown_as_it_was_written(text: str) -> None:
+    assert render(parse(text)) == text
+
+
 def test_a_model_value_is_not_a_string() -> None:
     """A model value never equals the string of its name, even as the key of a dictionary."""
     text: object = "a"
@@ -69,7 +76,7 @@ _VALUES = st.recursive(
     lambda inner: (
         st.lists(inner, max_size=3).map(tuple)
         | st.frozensets(st.integers(0, 5) | st.just(ModelValue("m")), max_size=3)
-        | st.dictionaries(st.sampled_from(["a", "bc"]), inner, min_size=1).map(
+        | st.dictionaries(st.text("ab1_- ", max_size=3), inner, min_size=1).map(
             lambda d: Fn(d.items())
         )
     ),
@@ -88,3 +95,4 @@ def test_differences_name_the_smallest_part() -> None:
     new = parse('(w1 :> [pc |-> "a", n |-> <<1, 3>>] @@ w2 :> [pc |-> "c", n |-> <<>>])')
     assert list(differences(old, new)) == [("[w1].n[2]", 2, 3), ("[w2].pc", "b", "c")]
     assert list(differences(True, 1)) == [("", True, 1)]
+    assert list(differences(parse("<<{0}>>"), parse("<<{FALSE}>>"))) == [("[1]", {0}, {False})]

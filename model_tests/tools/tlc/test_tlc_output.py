@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import tracemalloc
+
 import pytest
 
 from lychgate_tools.tlc import cfg
-from lychgate_tools.tlc.output import Output, TlcVerdict, judge
+from lychgate_tools.tlc.output import Output, TlcVerdict, cut_short, judge
 
 
 def said(code: int, text: str, severity: int = 0) -> str:
     return f"@!@!@STARTMSG {code}:{severity} @!@!@\n{text}\n@!@!@ENDMSG {code} @!@!@\n"
 
 
+STARTING = said(2185, "Starting... (2026-11-30 12:26:13)")
 COMPLETED = said(2193, "Model checking completed. No error has been found.\n  Estimates of ...")
 STATS = said(2199, "14 states generated, 10 distinct states found, 0 states left on queue.")
 LEFT = said(2199, "1,400 states generated, 1,010 distinct states found, 7 states left on queue.")
@@ -171,7 +174,8 @@ def test_parse_error_says_where() -> None:
 def test_nested_and_cut_off_messages() -> None:
     """TLC may print a message inside another, and a killed TLC leaves its last message open."""
     inner = "@!@!@STARTMSG 5006:0 @!@!@\nat line 3\n@!@!@ENDMSG 5006 @!@!@\n"
-    got = verdict(f"@!@!@STARTMSG 1000:1 @!@!@\nexception: {inner}", 255)
+    preamble = "TLC threw an unexpected exception.\nIt was a tlc2.tool.ConfigFileException\n: "
+    got = verdict(f"@!@!@STARTMSG 1000:1 @!@!@\n{preamble}{inner}", 255)
     assert (got.kind, got.detail) == ("config", "at line 3")
 
 
@@ -218,6 +222,56 @@ def test_a_newer_tlc_prints_the_arguments_of_an_action(arguments: str) -> None:
         said(2772, "LockTry was taken 3 times"),
     ],
 )
-def test_a_message_in_an_unknown_form_is_an_error(message: str) -> None:
+def test_a_message_in_an_unknown_form_keeps_the_verdict_and_its_text(message: str) -> None:
     got = verdict(INVARIANT + FIRST + message, 12)
-    assert got.summary == "error tool" and "cannot read" in got.detail
+    _start, *lines, _end = filter(None, message.splitlines())
+    assert got.summary == "violates Low" and set(lines) <= set(got.remarks)
+
+
+@pytest.mark.parametrize("place", range(4))
+@pytest.mark.parametrize(
+    "news",
+    [
+        "Quite new.\n",
+        '"Quite new. java.lang.OutOfMemoryError"\n',
+        *(said(9999, "Quite new.", severity) for severity in (0, 3, 4, 7)),
+    ],
+)
+def test_unknown_output_is_passed_on_and_changes_no_verdict(news: str, place: int) -> None:
+    parts = [STARTING, COMPLETED, STATS]
+    parts.insert(place, news)
+    got = verdict("".join(parts))
+    [line] = got.printed + got.warnings + got.remarks
+    assert got.summary == "ok" and "Quite new." in line
+
+
+def test_a_million_lines_need_little_memory() -> None:
+    output = Output()
+    for line in STARTING.splitlines():
+        output.feed(line)
+    for number in range(900_000):
+        output.feed(f"{number}")
+
+    tracemalloc.start()
+    for number in range(900_000, 1_000_000):
+        output.feed(f"{number}")
+    _, peak_bytes = tracemalloc.get_traced_memory()
+    tracemalloc.stop()
+
+    lines = list(output.printed)
+    assert peak_bytes < 1_000_000
+    assert (lines[0], lines[500], lines[-1]) == ("0", "... (999,000 lines left out)", "999999")
+
+
+def test_a_trace_that_a_kill_has_cut_off_is_only_quoted() -> None:
+    got = verdict(INVARIANT + FIRST + SECOND.partition("/\\ held")[0], -9)
+    assert (got.summary, got.trace) == ("error killed", ())
+    assert "Invariant Low is violated." in got.remarks
+
+
+def test_a_run_that_we_have_ended_keeps_its_printed_lines() -> None:
+    output = Output()
+    for line in (*STARTING.splitlines(), "42"):
+        output.feed(line)
+    got = cut_short(output, "timeout", "")
+    assert (got.summary, got.printed) == ("error timeout", ("42",))

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from lychgate_tools.tlc.java import run
-from lychgate_tools.tlc.output import complaint
+from lychgate_tools.tlc.output import one_line
 from lychgate_tools.tlc.runner import place
 from lychgate_tools.tlc.spec_text import Source
 from lychgate_tools.tlc.toolchain import Toolchain, environment
@@ -91,7 +91,7 @@ def parse(tools: Toolchain, modules: Mapping[str, str], root: str) -> Parsed:
         start = exported.find(b"<?xml")
         if start < 0:  # The exporter does not say what is wrong, but SANY itself does.
             output = _java(tools, private, "tla2sany.SANY", f"{root}.tla")
-            reason = complaint(output.decode("utf-8", "replace"))
+            reason = one_line(output.decode("utf-8", "replace"))
             raise UserError(f"{root} does not parse: {reason}", ExitCode.FAILED)
     finally:
         shutil.rmtree(private, ignore_errors=True)

@@ -123,6 +123,8 @@ class Trace:
     """The command line that produces this trace again."""
     changes: tuple[Excerpt, ...] = ()
     """The code that was broken on purpose. It is shown first if no step differs."""
+    output: tuple[str, ...] = ()
+    """The other lines that the run has printed, which only the page of this trace shows."""
 
     def numbers(self) -> list[int | None]:
         """Number the steps from 1. A missing step has no number, because nobody takes it."""
