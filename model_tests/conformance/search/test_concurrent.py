@@ -67,6 +67,19 @@ def test_a_finding_names_the_calls_that_ran_at_once(bug: Any, title: str) -> Non
 
 
 @pytest.mark.slow
+def test_a_lock_timeout_in_a_long_run_is_explained_and_lists_the_methods_once() -> None:
+    class Impatient(Control):
+        def remove_task(self, task_id: str) -> None:
+            if threading.current_thread() is not threading.main_thread():
+                raise TimeoutError("the lock is busy")
+            super().remove_task(task_id)
+
+    [finding] = with_threads(Target(Impatient)).findings
+    assert "a lock timeout is a finding" in finding.cause.text
+    assert finding.cause.text.count("remove_task") == 1
+
+
+@pytest.mark.slow
 def test_a_bug_that_needs_no_thread_is_charged_to_calls() -> None:
     class KeepsRemoved(Control):
         def remove_task(self, task_id: str) -> None:
