@@ -7,7 +7,7 @@ import tracemalloc
 import pytest
 
 from lychgate_tools.tlc import cfg
-from lychgate_tools.tlc.output import Output, TlcVerdict, cut_short, judge
+from lychgate_tools.tlc.output import MUTE, Output, TlcVerdict, cut_short, judge
 
 
 def said(code: int, text: str, severity: int = 0) -> str:
@@ -140,6 +140,7 @@ def test_a_violation_without_a_trace_is_an_error() -> None:
         ("memory", said(1001, "TLC ran out of memory.", 1), 255, ""),
         ("memory", "Terminating due to java.lang.OutOfMemoryError: Java heap space\n", 3, ""),
         ("memory", "", 1, "There is insufficient memory for the Java Runtime Environment"),
+        ("memory", f"{MUTE}\nTerminating due to java.lang.OutOfMemoryError\n", 3, ""),
         ("killed", "", -9, ""),
         ("evaluation", said(1005, "stack overflow", 1), 255, ""),
         ("evaluation", said(2111, "Evaluating invariant Eval failed.\n...", 1) + FIRST, 76, ""),
@@ -269,9 +270,11 @@ def test_a_trace_that_a_kill_has_cut_off_is_only_quoted() -> None:
     assert "Invariant Low is violated." in got.remarks
 
 
-def test_a_run_that_we_have_ended_keeps_its_printed_lines() -> None:
+def test_a_run_that_we_have_ended_keeps_its_printed_lines_and_its_last_progress() -> None:
     output = Output()
-    for line in (*STARTING.splitlines(), "42"):
+    for line in (
+        STARTING + "42\n" + said(2200, "Progress(1)") + said(2200, "Progress(9)")
+    ).splitlines():
         output.feed(line)
     got = cut_short(output, "timeout", "")
-    assert (got.summary, got.printed) == ("error timeout", ("42",))
+    assert (got.summary, got.printed, got.remarks) == ("error timeout", ("42",), ("Progress(9)",))

@@ -52,24 +52,31 @@ def select(args: argparse.Namespace) -> Selection:
     """Return the models that the options select. Raise `UserError` if one does not exist."""
     words = [args.trace] if args.trace else list(dict.fromkeys(args.models))
     spec, spec_options = _spec(args)
-
     paths = [word for word in words if _is_path(word, spec, spec_options)]
-    if len(args.models) == 1 and paths and os.path.isdir(paths[0]):
-        spec, spec_options = given_spec(paths[0]), ("--spec", paths[0])
-        words = paths = []
+
+    # A full run needs the coverage, so without it a directory is only a list of models.
+    is_one_directory = len(args.models) == len(paths) == 1 and os.path.isdir(paths[0])
+    if is_one_directory and not args.no_coverage:
+        return _by_name([], given_spec(paths[0]), ("--spec", paths[0]), args)
     if args.large and words:
         raise UserError("--large takes no model, and at most one directory", ExitCode.USAGE)
 
-    if spec is None:
-        spec = own_spec()
-        if not words or words != paths:
-            notice = (
-                "There is no TLA+ module here, so this is about the copy that came with lychgate."
-            )
-            print(notice, file=sys.stderr, flush=True)
     if paths:
         return _by_path(words, paths, spec)
+    return _by_name(words, spec or _fallback(), spec_options, args)
 
+
+def _fallback() -> Spec:
+    """Return our own specification, and say why."""
+    notice = "There is no TLA+ module here, so this is about the copy that came with lychgate."
+    print(notice, file=sys.stderr, flush=True)
+    return own_spec()
+
+
+def _by_name(
+    words: Sequence[str], spec: Spec, spec_options: tuple[str, ...], args: argparse.Namespace
+) -> Selection:
+    """Return the named models of a specification, or else all of the size that `args` asks for."""
     if words:
         models = [spec.model(name) for name in words]
     elif args.list and not args.large:
@@ -100,12 +107,13 @@ def _is_path(word: str, spec: Spec | None, spec_options: Sequence[str]) -> bool:
     return not is_name and os.path.isdir(word) and bool(Spec(Path(word)).paths())
 
 
-def _by_path(words: Sequence[str], paths: Sequence[str], spec: Spec) -> Selection:
+def _by_path(words: Sequence[str], paths: Sequence[str], spec: Spec | None) -> Selection:
     """Return the models of some words, of which `paths` are paths, and the rest are names."""
     configs: list[Path] = []
     large: list[TlcModel] = []
     for word in words:
         if word not in paths:
+            spec = spec or _fallback()
             configs.append(spec.model(word).path)
         elif os.path.isdir(word):
             inside = given_spec(word).models()
