@@ -71,3 +71,37 @@ def test_a_guarantee_that_cannot_be_tested_fails(project: Path) -> None:
 def test_a_backend_that_does_not_load_fails(project: Path) -> None:
     done = run_pytest(project, "--lychgate-backend=no_such_module:Store", "-k", "calls")
     assert done.returncode == 1 and "No module named 'no_such_module'" in done.stdout
+
+
+def test_a_malformed_name_is_refused_before_xdist_starts_a_worker(project: Path) -> None:
+    """xdist 3.8 would hide the error of a worker."""
+    (project / "conftest.py").write_text("def pytest_configure_node(): open('began', 'w').close()")
+    done = run_pytest(project, "--lychgate-backend=shop.store.Store", "-n", "1")
+    assert done.returncode == pytest.ExitCode.USAGE_ERROR and "'shop.store.Store'" in done.stderr
+    assert not (project / "began").exists()
+
+
+NOISY_STORE = """
+import logging
+from model_tests.conformance.small_stores import Folder
+
+logging.getLogger("shop").addHandler(logging.FileHandler("shop.log"))
+
+class Noisy(Folder):
+    def put(self, file, text):
+        descriptors = [open("data", "a") for _ in range(50)]
+        logging.getLogger("shop").warning("a task is stored")
+        for descriptor in descriptors:
+            descriptor.close()
+        super().put(file, text)
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("option", ["-s", "--lychgate-preload"])
+def test_no_inherited_log_handler_writes_to_a_file_of_the_store(option: str, project: Path) -> None:
+    """The store opens a file so often that it would get the number of any closed descriptor."""
+    (project / "noisy.py").write_text(NOISY_STORE)
+    done = run_pytest(project, "--lychgate-backend=noisy:Noisy", "-k", "files", option)
+    assert done.returncode == 0, done.stdout
+    assert (project / "data").read_text() == ""

@@ -68,6 +68,13 @@ def test_a_module_of_the_same_name_is_never_tested(tmp_path: Path) -> None:
     (tmp_path / "queue.py").write_text("class Queue: ...")
     done = _lychgate(tmp_path.parent, "conform", f"{tmp_path}/queue.py:Queue")
     assert done.returncode == 3 and "rename your file" in done.stderr
+    assert "installed copy of your file, give queue:Queue instead" in " ".join(done.stderr.split())
+
+
+def test_a_file_with_a_dot_in_its_name_is_refused(tmp_path: Path) -> None:
+    (tmp_path / "store.v2.py").write_text("class Store: ...")
+    done = _lychgate(tmp_path, "conform", "store.v2.py:Store")
+    assert done.returncode == 3 and "cannot have a dot" in " ".join(done.stderr.split())
 
 
 @pytest.mark.parametrize("folder", ["/home/ada/src", "/venv/lib/site-packages"])
