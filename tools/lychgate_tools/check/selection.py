@@ -38,6 +38,7 @@ class Selection:
     spec: Spec  # With paths, this is only the folder that contains all of them.
     models: Sequence[TlcModel]
     left_out: Sequence[str]  # These are the names of the other models.
+    too_deep: Sequence[Path] = ()  # These configurations lie too deep in a selected directory.
     is_full_run: bool = False  # All small models of the specification were chosen.
     is_by_path: bool = False
     spec_options: tuple[str, ...] = ()  # With these, another command finds the same names.
@@ -86,8 +87,9 @@ def _by_name(
 
     chosen = {model.name for model in models}
     left_out = [name for name in spec.configs() if name not in chosen]
+    too_deep = [] if words else spec.deeper_configs()
     is_full_run = not (words or args.large)
-    return Selection(spec, models, left_out, is_full_run, spec_options=spec_options)
+    return Selection(spec, models, left_out, too_deep, is_full_run, spec_options=spec_options)
 
 
 def _spec(args: argparse.Namespace) -> tuple[Spec | None, tuple[str, ...]]:
@@ -111,14 +113,17 @@ def _by_path(words: Sequence[str], paths: Sequence[str], spec: Spec | None) -> S
     """Return the models of some words, of which `paths` are paths, and the rest are names."""
     configs: list[Path] = []
     large: list[TlcModel] = []
+    deeper: set[Path] = set()
     for word in words:
         if word not in paths:
             spec = spec or _fallback()
             configs.append(spec.model(word).path)
         elif os.path.isdir(word):
-            inside = given_spec(word).models()
+            directory = given_spec(word)
+            inside = directory.models()
             configs += [model.path for model in inside if not model.is_large]
             large += [model for model in inside if model.is_large]
+            deeper.update(directory.deeper_configs())
         else:
             configs.append(_config_of(word))
     configs = list(dict.fromkeys(configs))
@@ -132,7 +137,9 @@ def _by_path(words: Sequence[str], paths: Sequence[str], spec: Spec | None) -> S
 
     folders = [config.parent for config in configs] + [model.path.parent for model in large]
     left_out = [model.name for model in large if model.path not in configs]
-    return Selection(Spec(Path(os.path.commonpath(folders))), models, left_out, is_by_path=True)
+    too_deep = sorted(deeper.difference(configs, [model.path for model in large]))
+    common_folder = Path(os.path.commonpath(folders))
+    return Selection(Spec(common_folder), models, left_out, too_deep, is_by_path=True)
 
 
 def _config_of(word: str) -> Path:

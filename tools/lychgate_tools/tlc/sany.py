@@ -143,7 +143,8 @@ _VALUES = {"StringNode": "StringValue", "NumeralNode": "IntValue", "DecimalNode"
 
 def _node(element: ElementTree.Element, names: Mapping[str, str]) -> Expr:
     """Convert an element of SANY's XML into an expression. `names` maps ids to operators."""
-    operator = element.find("operator/*")
+    # An OpArgNode is an operator or a LAMBDA that is passed to another operator.
+    operator = element.find("argument/*" if element.tag == "OpArgNode" else "operator/*")
     uid = "" if operator is None else operator.findtext("UID", "")
     name = names.get(uid, "")
     if element.tag in _VALUES:  # A literal has no operator, so its value serves as its name.

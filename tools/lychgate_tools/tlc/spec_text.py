@@ -38,11 +38,12 @@ class Module:
 
 def without_comments(source: str) -> str:
     """Replace the comments with blanks, so that everything else keeps its line and column."""
-
-    def blank(match: re.Match[str]) -> str:
-        return re.sub(r"[^\n]", " ", match[0])
-
     return re.sub(r"\(\*.*?\*\)|\\\*[^\n]*", blank, source, flags=re.S)
+
+
+def blank(match: re.Match[str]) -> str:
+    """Return the matched text with a space for each character, except for its newlines."""
+    return re.sub(r"[^\n]", " ", match[0])
 
 
 def read_module(source: str) -> Module:
