@@ -105,3 +105,14 @@ def test_no_inherited_log_handler_writes_to_a_file_of_the_store(option: str, pro
     done = run_pytest(project, "--lychgate-backend=noisy:Noisy", "-k", "files", option)
     assert done.returncode == 0, done.stdout
     assert (project / "data").read_text() == ""
+
+
+@pytest.mark.slow
+def test_descriptors_that_other_tests_leak_do_not_count_against_the_store(project: Path) -> None:
+    (project / "conftest.py").write_text(
+        "import os, resource\n"
+        "resource.setrlimit(resource.RLIMIT_NOFILE, (4096, 4096))\n"
+        "for _ in range(1100): os.open(os.devnull, os.O_RDONLY)\n"
+    )
+    done = run_pytest(project, "--lychgate-backend=minimal", "-k", "files")
+    assert done.returncode == 0, done.stdout
