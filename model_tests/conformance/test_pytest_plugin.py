@@ -108,11 +108,24 @@ def test_no_inherited_log_handler_writes_to_a_file_of_the_store(option: str, pro
 
 
 @pytest.mark.slow
-def test_descriptors_that_other_tests_leak_do_not_count_against_the_store(project: Path) -> None:
+@pytest.mark.parametrize(
+    "setup",
+    [
+        "for _ in range(1100): os.dup(0)",
+        "os.dup2(0, 2000); setrlimit(RLIMIT_NOFILE, (1024, 4096))",
+        "setrlimit(RLIMIT_NOFILE, (256, 1024))",
+    ],
+)
+def test_a_store_gets_its_descriptors_whatever_pytest_has(setup: str, project: Path) -> None:
     (project / "conftest.py").write_text(
-        "import os, resource\n"
-        "resource.setrlimit(resource.RLIMIT_NOFILE, (4096, 4096))\n"
-        "for _ in range(1100): os.open(os.devnull, os.O_RDONLY)\n"
+        "import os\n"
+        "from resource import RLIMIT_NOFILE, setrlimit\n"
+        f"setrlimit(RLIMIT_NOFILE, (4096, 4096))\n{setup}\n"
     )
-    done = run_pytest(project, "--lychgate-backend=minimal", "-k", "files")
+    (project / "greedy.py").write_text(
+        "import os\n"
+        "from model_tests.conformance.small_stores import Folder\n"
+        "descriptors = [os.dup(2) for _ in range(900)]\n"
+    )
+    done = run_pytest(project, "--lychgate-backend=greedy:Folder", "-k", "files")
     assert done.returncode == 0, done.stdout
