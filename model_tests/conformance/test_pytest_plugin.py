@@ -81,6 +81,22 @@ def test_a_malformed_name_is_refused_before_xdist_starts_a_worker(project: Path)
     assert not (project / "began").exists()
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("workers", ["0", "1"])
+def test_a_capability_from_a_nested_conftest_is_tested(workers: str, project: Path) -> None:
+    """pytest loads such a file only during collection. Without it, the test would be skipped."""
+    nested = project / "tests" / "storage"
+    nested.mkdir(parents=True)
+    (nested / "conftest.py").write_text(
+        "def pytest_configure(config):\n"
+        "    config.option.lychgate_capability = ['uses_path=yes', 'private_files=yes']\n"
+    )
+
+    backend = "model_tests.conformance.small_stores:SaysNothingOfFiles"
+    done = run_pytest(project, f"--lychgate-backend={backend}", "-k", "files", "-n", workers)
+    assert done.returncode == 1 and "files modes wrong-result" in done.stdout, done.stdout
+
+
 NOISY_STORE = """
 import logging
 from model_tests.conformance.small_stores import Folder
