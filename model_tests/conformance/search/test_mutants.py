@@ -34,6 +34,9 @@ BROKEN_DESIGNS = re.findall(
 )
 """The rows of the specification's table: a model, the guarantee that it violates, and a mutant."""
 BUGS_OF_RAGE = ("trusts-the-renamer", "trusts-a-failed-fsync")
+BUGS_OF_A_RECOVERY = ("repair-ignores-its-error", "repairs-without-the-lock")
+"""The first comes too late if the pauses that find the second share its group of the schedule."""
+FOUND_EARLY = sorted({name for _, _, name in BROKEN_DESIGNS} - {"none"} | {*BUGS_OF_A_RECOVERY})
 WORK_OF_A_MINUTE = 130_000
 """The work, in the unit of `budget.WORK_OF`, that took about 45 processor seconds on `Disk`."""
 
@@ -75,10 +78,7 @@ def test_each_design_that_tlc_rejects_has_a_mutant_unless_no_backend_can_have_it
 
 @pytest.mark.slow
 @needs_strace
-@pytest.mark.parametrize(
-    "name",
-    weekly_except(BUGS_OF_RAGE, sorted({name for _, _, name in BROKEN_DESIGNS} - {"none"})),
-)
+@pytest.mark.parametrize("name", weekly_except(BUGS_OF_RAGE, FOUND_EARLY))
 def test_the_first_minute_of_a_default_run_finds_a_broken_design(name: str) -> None:
     """We advise a minute for each change. The test counts work, so it needs no clock."""
     catch = trial.catch_of(MUTANTS[name])

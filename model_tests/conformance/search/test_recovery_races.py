@@ -1,0 +1,216 @@
+"""Another worker meets a torn write or a recovery, and only a real race is reported as one."""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import os
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from lychgate_conformance import Options, Target, run
+from lychgate_conformance.search.explore import SweepResult, begin, explore
+from lychgate_conformance.search.plan import sweeps
+from lychgate_conformance.suite import opened
+from model_tests.harness.needs import needs_injector
+
+pytestmark = [needs_injector, pytest.mark.slow]
+
+APPEND = "task:a | task:b |"
+
+
+class SharedLog:
+    """A correct key-value store, which repairs and appends under one hold of its lock."""
+
+    capabilities = {"multi_process": True}
+
+    def __init__(self, path: str) -> None:
+        self.log = Path(f"{path}.log")
+        self.lock = Path(f"{path}.lock")
+        self.log.touch()
+        self.start()
+
+    def start(self) -> None:
+        if self.torn_at() is not None:
+            with self.locked():
+                self.truncate(self.torn_at())
+
+    @contextmanager
+    def locked(self) -> Iterator[None]:
+        with self.lock.open("a") as file:
+            fcntl.flock(file, fcntl.LOCK_EX)
+            yield
+
+    def torn_at(self) -> int | None:
+        data = self.log.read_bytes()
+        end = data.rfind(b"\n") + 1
+        return end if end < len(data) else None
+
+    def truncate(self, end: int | None) -> None:
+        if end is not None:
+            os.truncate(self.log, end)
+
+    def append(self, key: str, text: str | None) -> None:
+        with self.log.open("a") as log:
+            log.write(json.dumps([key, text]) + "\n")
+
+    def put(self, key: str, text: str | None) -> None:
+        with self.locked():
+            self.truncate(self.torn_at())
+            self.append(key, text)
+
+    def delete(self, key: str) -> None:
+        self.put(key, None)
+
+    def get(self, key: str) -> str:
+        return self.list()[key]
+
+    def list(self) -> dict[str, str]:
+        with self.locked():
+            lines = self.log.read_bytes().split(b"\n")[:-1]
+        newest = dict(map(json.loads, lines))
+        return {key: text for key, text in newest.items() if text is not None}
+
+
+class TruncatesAtAStaleOffset(SharedLog):
+    def start(self) -> None:
+        end = self.torn_at()
+        with self.locked():
+            self.truncate(end)
+
+
+class RepairsOnlyAtItsStart(SharedLog):
+    def put(self, key: str, text: str | None) -> None:
+        with self.locked():
+            self.append(key, text)
+
+
+class RepairsOnlyWhenItReads(RepairsOnlyAtItsStart):
+    def start(self) -> None:
+        pass
+
+    def list(self) -> dict[str, str]:
+        with self.locked():
+            self.truncate(self.torn_at())
+        return super().list()
+
+
+class LockOutlivesAKill(SharedLog):
+    @contextmanager
+    def locked(self) -> Iterator[None]:
+        while self.lock.exists():
+            time.sleep(3600)
+        self.lock.mkdir()
+        yield
+        self.lock.rmdir()
+
+
+class RedoJournal(SharedLog):
+    """A correct store, which writes each new version to a journal, and then over the old one."""
+
+    def __init__(self, path: str) -> None:
+        self.journal = Path(f"{path}.journal")
+        super().__init__(path)
+
+    def start(self) -> None:
+        with self.locked_for_replay():
+            self.replay(self.read_journal())
+
+    @contextmanager
+    def locked_for_replay(self) -> Iterator[None]:
+        with super().locked():
+            self.lock.write_text(str(os.getpid()))  # This change follows every sort of damage.
+            yield
+
+    @contextmanager
+    def locked(self) -> Iterator[None]:
+        with self.locked_for_replay():
+            self.replay(self.read_journal())
+            yield
+
+    def read_journal(self) -> str | None:
+        try:
+            return self.journal.read_text()
+        except FileNotFoundError:
+            return None
+
+    def replay(self, version: str | None) -> None:
+        if version is not None:
+            self.log.write_text(version)
+            self.journal.unlink(missing_ok=True)
+
+    def append(self, key: str, text: str | None) -> None:
+        version = self.log.read_text() + json.dumps([key, text]) + "\n"
+        temporary = self.journal.with_suffix(".tmp")
+        temporary.write_text(version)
+        temporary.rename(self.journal)
+        self.replay(version)
+
+
+class ReplaysWithoutTheLock(RedoJournal):
+    def start(self) -> None:
+        self.replay(self.read_journal())
+
+
+class ReplaysAStaleJournal(RedoJournal):
+    def start(self) -> None:
+        version = self.read_journal()
+        with self.locked_for_replay():
+            self.replay(version)
+
+
+def paused_recoveries(target: Target, scenario: str = APPEND) -> SweepResult | None:
+    """Run only the probes of `pause` and their second faults, or return None if there are none."""
+    options = Options(["pause"], scenario)
+    with opened(target) as backend:
+        [sweep] = sweeps(backend, options)
+        baseline = explore(backend, begin(backend, sweep, options), lambda _: None, options)
+        assert not baseline.failures
+
+        result = baseline.follow_up
+        while result is not None and result.steps:
+            result = explore(backend, result, lambda _: None, options)
+    return result
+
+
+@pytest.mark.parametrize("store", [SharedLog, RedoJournal])
+def test_a_recovery_under_the_lock_passes(store: Any) -> None:
+    result = paused_recoveries(Target(store))
+    assert result is not None and not result.failures
+    assert result.tally.passed == result.tally.interrupted_recoveries > 0
+
+
+@pytest.mark.parametrize(
+    "store", [TruncatesAtAStaleOffset, ReplaysWithoutTheLock, ReplaysAStaleJournal]
+)
+def test_a_recovery_that_begins_before_the_lock_is_a_race(store: Any) -> None:
+    result = paused_recoveries(Target(store))
+    assert result is not None
+    assert "pause open lost (race)" in {str(failure.signature) for failure in result.failures}
+
+
+@pytest.mark.parametrize("worker_2", ["", "2/open", "2/open 2/close"])
+def test_twins_after_an_interrupted_adoption_raise_no_false_alarm(worker_2: str) -> None:
+    scenario = f"{worker_2} 4/task:a 4/task:b*5000 4/exit | open pending |"
+    result = paused_recoveries(Target("minimal"), scenario)
+    assert result is None or not result.failures
+    assert (result is not None) == (worker_2 == "2/open")
+
+
+@pytest.mark.parametrize("store", [RepairsOnlyWhenItReads, RepairsOnlyAtItsStart])
+def test_a_bug_that_needs_only_a_kill_is_not_called_a_race(store: Any) -> None:
+    report = run(Target(store), Options(["pause"], APPEND, shrinks=False))
+    kinds = {signature.kind for finding in report.findings for signature in finding.signatures}
+    assert kinds == {"kill"}
+
+
+@pytest.mark.timed
+def test_the_first_probe_that_hangs_is_the_last() -> None:
+    result = paused_recoveries(Target(LockOutlivesAKill, call_limit_s=1))
+    assert result is not None and result.tally.not_judged == 1
+    assert [(failure.kind, failure.effect) for failure in result.failures] == [("kill", "hangs")]
