@@ -35,7 +35,7 @@ BROKEN_DESIGNS = re.findall(
 """The rows of the specification's table: a model, the guarantee that it violates, and a mutant."""
 BUGS_OF_RAGE = ("trusts-the-renamer", "trusts-a-failed-fsync")
 BUGS_OF_A_RECOVERY = ("repair-ignores-its-error", "repairs-without-the-lock")
-"""The first comes too late if the pauses that find the second share its group of the schedule."""
+"""They need a second error and a pause, which must not share one group of the schedule."""
 FOUND_EARLY = sorted({name for _, _, name in BROKEN_DESIGNS} - {"none"} | {*BUGS_OF_A_RECOVERY})
 WORK_OF_A_MINUTE = 130_000
 """The work, in the unit of `budget.WORK_OF`, that took about 45 processor seconds on `Disk`."""

@@ -100,6 +100,24 @@ class RepairsOnlyWhenItReads(RepairsOnlyAtItsStart):
         return super().list()
 
 
+class RemembersTheTail(SharedLog):
+    """It measures the tail when it opens, and cuts it off in its next call."""
+
+    def start(self) -> None:
+        with self.locked():
+            self.end = self.torn_at()
+
+    def list(self) -> dict[str, str]:
+        with self.locked():
+            self.truncate(self.end)
+            self.end = None
+        return super().list()
+
+    def put(self, key: str, text: str | None) -> None:
+        self.list()
+        super().put(key, text)
+
+
 class LockOutlivesAKill(SharedLog):
     @contextmanager
     def locked(self) -> Iterator[None]:
@@ -196,13 +214,16 @@ def test_a_recovery_that_begins_before_the_lock_is_a_race(store: Any) -> None:
 
 @pytest.mark.parametrize("worker_2", ["", "2/open", "2/open 2/close"])
 def test_twins_after_an_interrupted_adoption_raise_no_false_alarm(worker_2: str) -> None:
-    scenario = f"{worker_2} 4/task:a 4/task:b*5000 4/exit | open pending |"
+    """The copy is torn within `b`, so that `a` is in two logs. A newcomer would adopt one."""
+    scenario = f"{worker_2} open 4/task:a 4/task:b*9000 4/exit | pending | done:a"
     result = paused_recoveries(Target("minimal"), scenario)
     assert result is None or not result.failures
-    assert (result is not None) == (worker_2 == "2/open")
+
+    has_paused = result is not None and result.tally.interrupted_recoveries > 0
+    assert has_paused == (worker_2 == "2/open")
 
 
-@pytest.mark.parametrize("store", [RepairsOnlyWhenItReads, RepairsOnlyAtItsStart])
+@pytest.mark.parametrize("store", [RepairsOnlyWhenItReads, RepairsOnlyAtItsStart, RemembersTheTail])
 def test_a_bug_that_needs_only_a_kill_is_not_called_a_race(store: Any) -> None:
     report = run(Target(store), Options(["pause"], APPEND, shrinks=False))
     kinds = {signature.kind for finding in report.findings for signature in finding.signatures}
