@@ -32,7 +32,9 @@ class SharedLog:
     def __init__(self, path: str) -> None:
         self.log = Path(f"{path}.log")
         self.lock = Path(f"{path}.lock")
-        self.log.touch()
+        if not self.log.exists():  # So the first worker makes more system calls than later ones.
+            self.lock.touch()
+            self.log.touch()
         self.start()
 
     def start(self) -> None:
@@ -121,11 +123,12 @@ class RemembersTheTail(SharedLog):
 class LockOutlivesAKill(SharedLog):
     @contextmanager
     def locked(self) -> Iterator[None]:
-        while self.lock.exists():
+        held = self.lock.with_suffix(".held")
+        while held.exists():
             time.sleep(3600)
-        self.lock.mkdir()
+        held.mkdir()
         yield
-        self.lock.rmdir()
+        held.rmdir()
 
 
 class RedoJournal(SharedLog):
@@ -223,9 +226,16 @@ def test_twins_after_an_interrupted_adoption_raise_no_false_alarm(worker_2: str)
     assert has_paused == (worker_2 == "2/open")
 
 
-@pytest.mark.parametrize("store", [RepairsOnlyWhenItReads, RepairsOnlyAtItsStart, RemembersTheTail])
-def test_a_bug_that_needs_only_a_kill_is_not_called_a_race(store: Any) -> None:
-    report = run(Target(store), Options(["pause"], APPEND, shrinks=False))
+@pytest.mark.parametrize(
+    ("store", "scenario"),
+    [
+        (RepairsOnlyWhenItReads, APPEND),
+        (RepairsOnlyAtItsStart, "| task:a task:b |"),
+        (RemembersTheTail, APPEND),
+    ],
+)
+def test_a_bug_that_needs_only_a_kill_is_not_called_a_race(store: Any, scenario: str) -> None:
+    report = run(Target(store), Options(["pause"], scenario, shrinks=False))
     kinds = {signature.kind for finding in report.findings for signature in finding.signatures}
     assert kinds == {"kill"}
 
