@@ -244,4 +244,4 @@ def test_a_bug_that_needs_only_a_kill_is_not_called_a_race(store: Any, scenario:
 def test_the_first_probe_that_hangs_is_the_last() -> None:
     result = paused_recoveries(Target(LockOutlivesAKill, call_limit_s=1))
     assert result is not None and result.tally.not_judged == 1
-    assert [(failure.kind, failure.effect) for failure in result.failures] == [("kill", "hangs")]
+    assert not result.failures  # With `fail_fast`, this finding of `kill` could hide a race.
