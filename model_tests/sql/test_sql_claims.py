@@ -223,3 +223,32 @@ def test_a_failed_poll_hides_no_task_from_the_next(sqlite_url: str, has_committe
             assert worker.remove_dead_tasks(["corrupt"]) == 1
         if not has_failed:
             break
+
+
+@pytest.mark.parametrize(
+    "work", ["sql.pending_tasks()", "Queue(sql, Limits(1)).run(until_idle=True)"]
+)
+def test_a_worker_has_a_new_id_after_its_container_restarts(sqlite_url: str, work: str) -> None:
+    """With the old id, its heartbeats would keep the claims of the dead worker alive.
+
+    Both workers have the same host name and process id, and each dies when it has claimed a task.
+    """
+    program = f"""
+import os
+os.getpid = lambda: 1
+from lychgate import JsonCodec, Limits, Queue, Sql
+
+class Deadly(JsonCodec):
+    def loads(self, data):
+        os._exit(9)
+
+sql = Sql({sqlite_url!r}, stale_threshold=3600, codec=Deadly())
+{work}
+"""
+    with Sql(sqlite_url) as producer:
+        for task_id in ("before", "after"):
+            producer.add_task("payload", 1.0, task_id)
+            assert subprocess.call([sys.executable, "-c", program]) == 9
+
+    worker_ids = set(owners(sqlite_url).values()) - {None}
+    assert len(worker_ids) == 2, f"the two workers have the ids {worker_ids}"

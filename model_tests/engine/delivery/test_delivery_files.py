@@ -69,6 +69,26 @@ def test_second_instance_is_locked_out(tmp_path: Path) -> None:
         assert len(queue.items()) == 1
 
 
+def test_a_lease_outlasts_a_reboot(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A reboot resets the monotonic clock, so the default clock must be the wall clock (L5)."""
+
+    def claim_after_reboot(now: float, uptime: float) -> Result:
+        with monkeypatch.context() as host:
+            host.setattr("lychgate.disk.os_fs._BOOT", f"boot-{now}")
+            host.setattr("time.time", lambda: now)
+            host.setattr("time.monotonic", lambda: uptime)
+            with DeliveryQueue(tmp_path) as queue:
+                return queue.claim(60_000).result
+
+    with DeliveryQueue(tmp_path) as queue:
+        queue.enqueue(b"a")
+
+    began = 1_700_000_000
+    assert claim_after_reboot(began, uptime=5000) is Result.OK
+    assert claim_after_reboot(began + 59, uptime=1) is Result.EMPTY, "the lease has ended early"
+    assert claim_after_reboot(began + 61, uptime=1) is Result.OK, "the lease has not ended"
+
+
 def test_fork_leaves_the_queue_to_the_parent(tmp_path: Path) -> None:
     """A forked child holds no lock, and cannot use the queue (L3, L13)."""
     with DeliveryQueue(tmp_path) as queue:

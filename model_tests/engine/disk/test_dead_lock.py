@@ -8,6 +8,7 @@ from __future__ import annotations
 import errno
 import threading
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 from random import Random
@@ -18,7 +19,7 @@ from lychgate import ClosedError, DeadTasksLockTimeout, Disk, StorageError
 from lychgate.core import lock
 from lychgate.core.fs import OpenMode
 from lychgate.disk.os_fs import OsFs
-from model_tests.engine.faults import Fault, Store, is_free, no_leak
+from model_tests.engine.faults import Fault, Store, is_free, no_leak, stop_after
 
 
 @pytest.fixture
@@ -180,6 +181,35 @@ def _in_threads(work: Callable[[int], None], count: int) -> None:
         thread.start()
     for thread in threads:
         thread.join()
+
+
+def test_a_thread_that_times_out_changes_nothing_and_frees_no_lock(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The machines simulate the locks among threads, so this test uses real ones (D14, D15)."""
+    monkeypatch.setattr(lock, "WAIT_SECONDS", 0)
+    store = Store(tmp_path).open()
+    errors: list[BaseException | None] = []
+
+    def call_from_another_thread() -> None:
+        before = {path.name: path.read_bytes() for path in tmp_path.iterdir()}
+        with ThreadPoolExecutor(1) as pool:
+            errors.append(pool.submit(store.add_dead, "refused").exception())
+            errors.append(pool.submit(store.remove_dead, "holder").exception())
+            errors.append(pool.submit(store.dead).exception())
+        assert not is_free(store.lock_file())
+        assert before == {path.name: path.read_bytes() for path in tmp_path.iterdir()}
+
+    with store.disk:
+        stop_after(store.fs, "Write", call_from_another_thread)
+        store.add_dead("holder")
+        store.add_dead("later")
+        assert store.dead() == ["holder", "later"]
+
+    assert len(errors) == 3
+    for error in errors:
+        assert isinstance(error, DeadTasksLockTimeout) and error.definite
+        assert "other threads" in str(error), "an earlier time-out has freed the holder's turn"
 
 
 def test_several_objects_of_one_process(tmp_path: Path) -> None:
