@@ -25,7 +25,8 @@ def test_the_parts_of_a_scenario() -> None:
 @pytest.mark.parametrize("profile", ["tasks", "delivery"])
 def test_every_scenario_of_a_model_can_be_typed(profile: str) -> None:
     scenarios = scenarios_for(Capabilities(profile, limits=True), ["clock"])
-    for one in (*scenarios.short.values(), *scenarios.long(Random(0), 1).values()):
+    targeted = [each.scenario for each in scenarios.targeted.values()]
+    for one in (*scenarios.short.values(), *targeted, *scenarios.long(Random(0), 1).values()):
         assert scenario(str(one)) == one
 
 

@@ -36,7 +36,10 @@ BROKEN_DESIGNS = re.findall(
 BUGS_OF_RAGE = ("trusts-the-renamer", "trusts-a-failed-fsync")
 BUGS_OF_A_RECOVERY = ("repair-ignores-its-error", "repairs-without-the-lock")
 """They need a second error and a pause, which must not share one group of the schedule."""
-FOUND_EARLY = sorted({name for _, _, name in BROKEN_DESIGNS} - {"none"} | {*BUGS_OF_A_RECOVERY})
+BUGS_OF_A_LOCK = ("locks-the-data-file", "close-deletes-the-lock")
+FOUND_EARLY = sorted(
+    {name for _, _, name in BROKEN_DESIGNS} - {"none"} | {*BUGS_OF_A_RECOVERY, *BUGS_OF_A_LOCK}
+)
 WORK_OF_A_MINUTE = 130_000
 """The work, in the unit of `budget.WORK_OF`, that took about 45 processor seconds on `Disk`."""
 
@@ -63,6 +66,15 @@ def test_the_suite_catches_a_mutant(name: str) -> None:
 
 def test_every_mutant_names_a_check() -> None:
     assert [name for name, mutant in catalogue().items() if not mutant.notes] == []
+
+
+def test_each_rule_of_the_reference_names_caught_mutants_or_is_not_tested() -> None:
+    page = (ROOT / "docs/reference/conformance.md").read_text("utf-8")
+    table = page.partition("| design | rule |")[2].partition("\n\n")[0]
+    cells = [row.split("|")[3].strip() for row in table.splitlines()[2:]]
+
+    names = {name.strip("`") for cell in cells for name in cell.split(", ")}
+    assert names - MUTANTS.keys() == {"not tested"}
 
 
 def test_each_design_that_tlc_rejects_has_a_mutant_unless_no_backend_can_have_it() -> None:

@@ -161,7 +161,14 @@ def test_a_failure_of_disk_is_no_verdict_on_the_minimal_engine() -> None:
 
 @needs_injector
 @pytest.mark.parametrize(
-    ("bug", "protocol"), [("lock-file-of-each-process", "Lock"), ("remove-first", "Handoff")]
+    ("bug", "protocol"),
+    [
+        ("lock-file-of-each-process", "Lock"),
+        pytest.param(
+            "close-deletes-the-lock", "Lock", marks=[pytest.mark.slow, pytest.mark.weekly]
+        ),
+        ("remove-first", "Handoff"),
+    ],
 )
 def test_a_bug_in_the_minimal_engine_fails_the_cell_of_its_protocol(
     bug: str, protocol: str, capsys: pytest.CaptureFixture[str]

@@ -1,0 +1,143 @@
+"""The targeted scenarios of a task store on files, whether it claims its tasks or not.
+
+The short scenarios mostly meet a young store with small ASCII records. Here the records are huge or
+not ASCII, the files have been replaced before, and other workers have had the store open for long.
+Tasks and dead tasks often have separate files and locks, so each scenario exists for both.
+"""
+
+from __future__ import annotations
+
+from lychgate_conformance.contract.capabilities import Capabilities
+from lychgate_conformance.contract.scenario import (
+    Contenders,
+    Operations,
+    TargetedScenario,
+    parse_operations,
+    scenario,
+)
+
+_REMOVALS = 16
+"""A log that compacts after every few removals has replaced its file after this many."""
+_HUGE_BYTES = 140_000
+"""Even half of such a record is longer than the 64 KiB that a repair may read at a time."""
+
+
+class _Records:
+    """Writes the operations on tasks, or those on dead tasks, in the form that a store needs."""
+
+    def __init__(self, capabilities: Capabilities, verb: str) -> None:
+        self._capabilities = capabilities
+        self._verb = verb
+
+    def add(self, worker: int, key: str) -> str:
+        """Return the operations that add a record, so that the same worker may remove it."""
+        add_and_claim = f"{worker}/task:{key} {worker}/pending"
+        if self._verb == "task" and self._capabilities.claims:
+            return add_and_claim
+        if self._verb == "dead" and self._capabilities.fails_in_place:
+            return f"{add_and_claim} {worker}/dead:{key}"
+        return f"{worker}/{self._verb}:{key}"
+
+    def turn_over(self, worker: int, count: int = _REMOVALS) -> str:
+        """Return the operations that add and remove a record `count` times."""
+        remove = {"task": "done", "dead": "drop"}[self._verb]
+        return f"{self.add(worker, 'n')} {worker}/{remove}:n " * count
+
+    def contenders(self, waiters: str) -> Contenders:
+        """Return what other workers do around the lock of these records.
+
+        Workers 2 and 5 open the store before its files are replaced, and worker 3 afterwards.
+        """
+        under_lock = f"5/close {self.add(2, 'w')} {self.add(3, 'z')} {self.turn_over(3)}"
+        return Contenders(
+            waiters=parse_operations(waiters),
+            before_lock=parse_operations(f"5/open {self.turn_over(4)} 4/close"),
+            under_lock=parse_operations(under_lock),
+        )
+
+
+def scenarios(
+    capabilities: Capabilities, has_give_up: bool, size_max: int
+) -> dict[str, TargetedScenario]:
+    """Return the scenarios for a store that takes records of up to `size_max` bytes."""
+    tasks = _Records(capabilities, "task")
+    dead = _Records(capabilities, "dead")
+    targeted = _for_locks(tasks, dead, has_give_up) | _for_names(tasks, dead)
+    targeted |= _for_tail_repair(dead, min(size_max, _HUGE_BYTES))
+
+    if not capabilities.uses_path:  # The suite sees neither the locks nor the writes of a server.
+        return {name: TargetedScenario(each.scenario) for name, each in targeted.items()}
+    return targeted
+
+
+def removals(capabilities: Capabilities) -> Operations:
+    """Return the operations that make a store copy its files, and then read what it has kept."""
+    tasks = _Records(capabilities, "task")
+    dead = _Records(capabilities, "dead")
+    return parse_operations(f"{dead.turn_over(1)} {tasks.turn_over(1)} close list pending")
+
+
+def _for_locks(tasks: _Records, dead: _Records, has_give_up: bool) -> dict[str, TargetedScenario]:
+    """Return an add and a second removal for each sort of record, with their contenders.
+
+    Calls that may copy a file wait only for an add. If one went on without the lock, it could take
+    the temporary file of a stalled removal, which would then fail and so lose nothing.
+    """
+    shared_tasks = f"{tasks.add(1, 'a')} {tasks.add(2, 'b')}"
+    shared_dead = f"{dead.add(1, 'a')} {dead.add(2, 'b')}"
+    gives_up = "5/handoff:h" if has_give_up else "5/dead:h"
+    return {
+        "remove-dead-again": TargetedScenario(
+            scenario(f"{tasks.add(5, 'h')} {shared_dead} drop:b | drop:a | {dead.add(2, 'y')}"),
+            kinds=("power-cut",),
+            contenders=dead.contenders(waiters=f"2/dead:w {gives_up}"),
+        ),
+        "remove-task-again": TargetedScenario(
+            scenario(f"{shared_tasks} {tasks.turn_over(1, count=1)} task:f | done:a | 2/task:y"),
+            kinds=("power-cut",),
+            contenders=tasks.contenders(waiters="2/task:w 3/pending"),
+        ),
+        "add-dead-beside": TargetedScenario(
+            scenario(f"{shared_dead} {tasks.add(1, 'e')} | dead:e |"),
+            contenders=dead.contenders(waiters="2/drop:b 3/open 4/list 5/find:a"),
+        ),
+        "add-task-beside": TargetedScenario(
+            scenario(f"{shared_tasks} | task:e |"),
+            contenders=tasks.contenders(waiters="2/done:b 3/open 4/tick 5/close"),
+        ),
+    }
+
+
+def _for_names(tasks: _Records, dead: _Records) -> dict[str, TargetedScenario]:
+    """Return the scenarios in which a file's creator dies, or a process compacts a second time.
+
+    Each has only one sort of record, because an fsync of the directory would serve the other too.
+    """
+    twice = 2 * _REMOVALS
+    dead_a = dead.add(1, "a")
+    dead_b = dead.add(1, "b")
+    texts = {
+        "open-and-add": f"| open {dead_a} | {dead_b}",
+        "open-and-add-task": "| open task:a | task:b",
+        "remove-many-dead": f"{dead_a} {dead.turn_over(1, twice)} | {dead_b} | list",
+        "remove-many-tasks": f"task:a {tasks.turn_over(1, twice)} | task:b | pending",
+    }
+    return {name: TargetedScenario(scenario(text), ("power-cut",)) for name, text in texts.items()}
+
+
+def _for_tail_repair(dead: _Records, size: int) -> dict[str, TargetedScenario]:
+    """Return the scenarios in which a torn record is very long, or ends within a character."""
+    huge = f"task:e*{size} {dead.add(1, f'f*{size}')}"
+    after = f"task:y {dead.add(1, 'z')}"
+
+    # A write is torn in its middle. With one more emoji, that moves by half a character. A read
+    # follows each write, because the next append would cut the torn character off.
+    emojis = (
+        "task:c,task=emojis pending task:d,task=more-emojis pending"
+        " dead:e,context=emojis list dead:f,context=more-emojis list"
+    )
+    texts = {
+        "add-huge": f"task:a*{size} {dead.add(1, f'b*{size}')} | {huge} | {after}",
+        "add-emoji": f"task:a {dead.add(1, 'b')} | {emojis} | {after}",
+    }
+    return {name: TargetedScenario(scenario(text), ("kill",)) for name, text in texts.items()}

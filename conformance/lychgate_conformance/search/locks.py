@@ -1,0 +1,81 @@
+"""The faults that show whether a lock on a file keeps other workers out, however long it is held.
+
+A lock must be permanent. So worker 1 is paused just before it locks, while another worker replaces
+the store's files and closes it. If worker 1 then locks a file that has lost its name, further
+workers get in during a second pause.
+
+A call that gives up waiting must change nothing, and say so. A pause ends as soon as the others
+wait, so no timeout expires in it. A *stall* lasts until they give up, which takes seconds.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from lychgate_conformance.contract.scenario import Contenders, Fault, FaultKind, Operation, Scenario
+from lychgate_conformance.execution.injector import LOCK_CALLS, Action
+from lychgate_conformance.execution.runner import Run
+from lychgate_conformance.search.faults import NumberedCalls, gaps_between_locks
+from lychgate_conformance.search.trial import open_workers
+
+
+def pairs_of_pauses(baseline: Run, contenders: Contenders) -> list[Scenario]:
+    """Combine a pause before a lock with one at each later system call, the best guess first.
+
+    One guess is not enough, because the first pause may change the number of reads that follow it.
+    """
+    calls = dict(enumerate(baseline.system_calls, 1))
+    critical = _critical_change(calls)
+    if critical is None:
+        return []
+
+    pairs = []
+    for lock in gaps_between_locks(calls):
+        pairs += [(lock, later) for later in calls if later > lock]
+    pairs.sort(key=lambda pair: (abs(pair[1] - critical), -pair[0]))
+
+    scenarios = []
+    for lock, later in pairs:
+        before_lock = Fault(lock, FaultKind.PAUSE, contenders.before_lock)
+        under_lock = Fault(later, FaultKind.PAUSE, contenders.under_lock)
+        scenarios.append(replace(baseline.scenario, faults=(before_lock, under_lock)))
+    return scenarios
+
+
+def with_open_waiters(scenario: Scenario, contenders: Contenders) -> Scenario:
+    """Let the waiters of a stall open the store first, because they might else wait in `open`."""
+    workers = {waiter.worker for waiter in contenders.waiters if waiter.verb != "open"}
+    workers -= open_workers(scenario.before)
+    opens = tuple(Operation(worker, "open") for worker in sorted(workers))
+    return replace(scenario, before=opens + scenario.before)
+
+
+def with_stall(baseline: Run, contenders: Contenders) -> Scenario | None:
+    """Return the scenario of a run with one stall, or None if its call changes no file."""
+    critical = _critical_change(dict(enumerate(baseline.system_calls, 1)))
+    if critical is None:
+        return None
+
+    stall = Fault(critical, FaultKind.STALL, contenders.waiters)
+    return replace(baseline.scenario, faults=(stall,))
+
+
+def _critical_change(calls: NumberedCalls) -> int | None:
+    """Return the number of the system call before which an intruder does most harm, if any.
+
+    By then the worker has its lock and has read the old records, but has not yet acted on them.
+    """
+    changes = [number for number, call in calls.items() if call.action not in (None, Action.SYNC)]
+    if not changes:
+        return None
+
+    # The call takes effect when it replaces a file, or else when it writes to one.
+    replacements = [number for number in changes if calls[number].action is Action.REPLACE]
+    writes = [number for number in changes if calls[number].action is Action.WRITE]
+    commit = max(replacements or writes or changes)
+
+    last_read_or_lock = 0
+    for number in range(1, commit):
+        if "read" in calls[number].name or calls[number].name in LOCK_CALLS:
+            last_read_or_lock = number
+    return next(number for number in changes if number > last_read_or_lock)
