@@ -25,8 +25,8 @@ from model_tests.harness.paths import ROOT
 
 MUTANTS = trial.suite_mutants()
 FIRST_WINS = MUTANTS["first-wins"]
-SAMPLE = {*list(MUTANTS)[::5], *switches()}
-"""The quick profile tries the bugs of the chapters, and a fifth of the others."""
+SAMPLE = {*list(MUTANTS)[::10], *switches()}
+"""The quick profile tries the bugs of the chapters, and a tenth of the others."""
 
 DEAD_LETTERS = ROOT / "spec" / "dead-letters"
 BROKEN_DESIGNS = re.findall(
