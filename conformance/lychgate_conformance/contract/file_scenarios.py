@@ -85,6 +85,7 @@ def _for_locks(tasks: _Records, dead: _Records, has_give_up: bool) -> dict[str, 
     """
     shared_tasks = f"{tasks.add(1, 'a')} {tasks.add(2, 'b')}"
     shared_dead = f"{dead.add(1, 'a')} {dead.add(2, 'b')}"
+    closed_while_empty = "open 4/open 4/close"  # A store may then delete all its files.
     gives_up = "5/handoff:h" if has_give_up else "5/dead:h"
     return {
         "remove-dead-again": TargetedScenario(
@@ -102,7 +103,7 @@ def _for_locks(tasks: _Records, dead: _Records, has_give_up: bool) -> dict[str, 
             contenders=dead.contenders(waiters="2/drop:b 3/open 4/list 5/find:a"),
         ),
         "add-task-beside": TargetedScenario(
-            scenario(f"{shared_tasks} | task:e |"),
+            scenario(f"{closed_while_empty} {shared_tasks} | task:e |"),
             contenders=tasks.contenders(waiters="2/done:b 3/open 4/tick 5/close"),
         ),
     }
