@@ -69,7 +69,8 @@ def on_a_full_disk(operations: str) -> Report:
 @needs_injector
 def test_an_outbox_passes_if_the_same_calls_fail_again_and_again() -> None:
     report = on_a_full_disk("claim retry,delay_ms=0 " * 10)
-    assert report.exit_code == 0 and "not judged" not in as_text(report)
+    assert report.exit_code == 0
+    assert not any(guarantee.tally.given_up for guarantee in report.guarantees)
 
 
 @pytest.mark.slow
