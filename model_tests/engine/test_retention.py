@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import fcntl
 import math
 import time
 from collections.abc import Iterator
@@ -17,7 +18,7 @@ from lychgate.core.lines import seal
 from lychgate.disk.format import dead_line, failed_at, parse_dead
 from lychgate.records import JSON, DeadTask
 from lychgate.retention import Sweeps
-from model_tests.engine.faults import Fault, Store
+from model_tests.engine.faults import Fault, Store, stop_after
 
 PERIOD = 100.0
 START = 1_700_000_000.0
@@ -143,6 +144,25 @@ def test_without_ticks_the_next_add_sweeps(store: Clocked) -> None:
     store.add_dead("c")
     assert store.dead() == ["b", "c"]
     store.check_clean()
+
+
+def test_a_sweep_that_times_out_is_counted_and_repeated(
+    store: Clocked, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """An add takes the lock a second time for its sweep, and has succeeded by then (D14, D35)."""
+    monkeypatch.setattr("lychgate.core.lock.ATTEMPTS_MAX", 1)
+    store.add_dead("a")
+    store.time += PERIOD
+
+    with store.lock_file().open("rb") as rival:
+        stop_after(store.fs, "unlock", lambda: fcntl.flock(rival, fcntl.LOCK_EX | fcntl.LOCK_NB))
+        store.add_dead("b")
+    assert store.dead() == ["a", "b"]
+    assert store.stats()["lock_timeouts"] == store.stats()["dead_sweeps_failed"] == 1
+
+    store.time += PERIOD / 20
+    store.tick()
+    assert store.dead() == ["b"]
 
 
 def test_several_processes(tmp_path: Path) -> None:

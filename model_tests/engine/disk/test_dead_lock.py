@@ -6,6 +6,7 @@ See requirements D13 to D15, D19, D23, D24 and D32.
 from __future__ import annotations
 
 import errno
+import os
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -148,6 +149,22 @@ def test_a_lock_that_is_freed_in_time_is_taken(
     monkeypatch.setattr(store.fs, "sleep", lambda seconds: rival.close(fd))
     store.add_dead("a")
     assert store.trace.count("Lock") == 2 and store.dead() == ["a"]
+
+
+def test_the_clean_up_after_a_kill_keeps_the_lock_file(store: Store) -> None:
+    """A worker may have opened that file already, and must still exclude all others (D13)."""
+    store.add_dead("a")
+    store.temporary_file().write_bytes(b"half a copy")
+    with store.data_file().open("ab") as data:
+        data.write(b"half a record")
+    store.kill()
+
+    with store.lock_file().open("rb") as opened_before:
+        again = Store(store.path).open()
+        again.add_dead("b")
+        assert again.remove_dead("a") == 1
+        again.close()
+        assert os.path.samestat(os.fstat(opened_before.fileno()), store.lock_file().stat())
 
 
 # --- Threads and asyncio tasks -------------------------------------------------------------------
