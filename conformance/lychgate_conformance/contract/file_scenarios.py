@@ -46,7 +46,8 @@ class _Records:
     def contenders(self, waiters: str) -> Contenders:
         """Return what other workers do around the lock of these records.
 
-        Workers 2 and 5 open the store before its files are replaced, and worker 3 afterwards.
+        Worker 4 replaces the files. Workers 2 and 5 have opened the store before that, and worker 3
+        opens it afterwards. Under the lock, worker 5 closes it, and the other two change it.
         """
         under_lock = f"5/close {self.add(2, 'w')} {self.add(3, 'z')} {self.turn_over(3)}"
         return Contenders(
@@ -80,8 +81,9 @@ def removals(capabilities: Capabilities) -> Operations:
 def _for_locks(tasks: _Records, dead: _Records, has_give_up: bool) -> dict[str, TargetedScenario]:
     """Return an add and a second removal for each sort of record, with their contenders.
 
-    Calls that may copy a file wait only for an add. If one went on without the lock, it could take
-    the temporary file of a stalled removal, which would then fail and so lose nothing.
+    Adds wait for a stalled removal, and removals only for a stalled add. If a removal went on
+    without the lock, it could take the temporary file of a stalled one. That one would then fail,
+    and so hide the loss that the other waiters are to show.
     """
     shared_tasks = f"{tasks.add(1, 'a')} {tasks.add(2, 'b')}"
     shared_dead = f"{dead.add(1, 'a')} {dead.add(2, 'b')}"
