@@ -61,3 +61,25 @@ def test_a_hidden_generator_becomes_a_dead_task(
     [dead] = memory.list_dead_tasks()
     assert dead.error_class == "TypeError"
     assert "returned a generator" in dead.error_message
+
+
+def test_the_check_loads_no_lazy_result() -> None:
+    """A lazy proxy, as in Django, loads its object when somebody asks for its class."""
+
+    class Lazy:
+        def __getattribute__(self, name: str) -> object:
+            raise RuntimeError("the request has ended")
+
+    tasks, memory = Registry(), Memory()
+
+    @tasks.task(name="export", max_retries=0)
+    async def export() -> Lazy:
+        return Lazy()
+
+    async def run_under_asyncio() -> None:
+        async with aio.Queue(memory, registry=tasks) as queue:
+            await queue.enqueue(export)
+            await queue.run(until_idle=True)
+
+    asyncio.run(run_under_asyncio())
+    assert memory.list_dead_tasks() == []
