@@ -20,6 +20,8 @@ _REMOVALS = 16
 """A log that compacts after every few removals has replaced its file after this many."""
 _HUGE_BYTES = 140_000
 """Even half of such a record is longer than the 64 KiB that a repair may read at a time."""
+_LARGE_BYTES = 9000
+"""The suite tears no record on a server, so it demands no more of a column than in `add-large`."""
 
 
 class _Records:
@@ -63,9 +65,14 @@ def scenarios(
     """Return the scenarios for a store that takes records of up to `size_max` bytes."""
     tasks = _Records(capabilities, "task")
     dead = _Records(capabilities, "dead")
-    targeted = _for_locks(tasks, dead, has_give_up) | _for_names(tasks, dead)
-    targeted |= _for_tail_repair(dead, min(size_max, _HUGE_BYTES))
+    size = min(size_max, _HUGE_BYTES if capabilities.uses_path else _LARGE_BYTES)
 
+    targeted = _for_locks(tasks, dead, has_give_up) | _for_names(tasks, dead)
+    targeted |= _for_tail_repair(dead, size)
+
+    if capabilities.fsync_policy == "never":  # A power cut may keep any subset of so many calls.
+        for name in ("remove-many-dead", "remove-many-tasks"):
+            targeted[name] = TargetedScenario(targeted[name].scenario)
     if not capabilities.uses_path:  # The suite sees neither the locks nor the writes of a server.
         return {name: TargetedScenario(each.scenario) for name, each in targeted.items()}
     return targeted

@@ -67,6 +67,21 @@ def test_a_call_may_wait_for_ever_or_fail_with_any_error(store: type[Durable]) -
     assert report.exit_code == 0, as_text(report)
 
 
+def test_a_stall_also_begins_the_calls_that_follow_a_wait() -> None:
+    """Worker 2 removes `a` only after its list has timed out, and must then time out again."""
+    with opened(Target(Tombstones)) as backend:
+        history = run_scenario(backend, scenario(STALL.replace("(", "(2/list "))).history
+
+    failed = [str(call.operation) for call in history if call.has_failed]
+    assert failed == ["2/list", "2/drop:a"]
+
+
+def test_no_power_cut_follows_a_stall() -> None:
+    """The crash states assume that replies come in the order of the calls, and would blame it."""
+    report = run(Target(Tombstones), Options(["power-cut"], STALL))
+    assert report.exit_code == 2 and not report.findings
+
+
 @pytest.mark.parametrize("store", [Durable, Spins])
 def test_the_time_limit_ends_a_stall(store: type[Durable]) -> None:
     """Otherwise this stall would last for more than a day, and the test would count as hung."""
