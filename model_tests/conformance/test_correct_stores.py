@@ -43,7 +43,9 @@ def assert_passed(report: Report) -> None:
         ("lychgate_selftest.stores.log_queue:LogQueue", "claim-and-ack"),
         ("examples.sqlite_queue:SqliteQueue", "random-3"),
         ("examples.sqlite_queue:SqliteQueue", "put:a claim quarantine*5000"),
-        ("examples.sqlite_queue:SqliteQueue", "put:a | claim | claim"),
+        pytest.param(
+            "examples.sqlite_queue:SqliteQueue", "put:a | claim | claim", marks=pytest.mark.weekly
+        ),
     ],
 )
 def test_a_correct_store_passes(store: str, scenario: str) -> None:
