@@ -1,6 +1,8 @@
 """The run of one scenario in real processes, with its faults.
 
 runner      executes a scenario, and records its history
+run         is that record, with the system calls and the faults
+victim      numbers the system calls of a worker, and gives them their faults
 target      is the backend under test, with its pool of workers
 worker      is one adapter process, as the suite sees it
 launch      turns a forked child into that process

@@ -16,7 +16,8 @@ from typing import NamedTuple
 from lychgate_conformance.contract.linearizability import Call
 from lychgate_conformance.contract.scenario import Operations, Scenario, parse_operations
 from lychgate_conformance.errors import NotTested
-from lychgate_conformance.execution.runner import Run, ending, running
+from lychgate_conformance.execution.run import Run
+from lychgate_conformance.execution.runner import ending, running
 from lychgate_conformance.execution.target import BackendUnderTest
 from lychgate_conformance.search import budget
 from lychgate_conformance.search.finding import Cause, Event, Kind, Trigger

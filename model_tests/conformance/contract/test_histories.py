@@ -9,7 +9,7 @@ from lychgate_conformance.contract.linearizability import Call, Effect, Violatio
 from lychgate_conformance.contract.scenario import Operation, Scenario
 from lychgate_conformance.contract.tasks import Tasks
 from lychgate_conformance.execution.commands import commands_in
-from lychgate_conformance.execution.runner import Run
+from lychgate_conformance.execution.run import Run
 from lychgate_conformance.execution.target import Target
 from lychgate_conformance.mutants import catalogue
 from lychgate_conformance.search.finding import Event, abridged

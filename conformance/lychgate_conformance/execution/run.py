@@ -1,0 +1,59 @@
+"""The record of a run: its history, the system calls that it has seen, and its faults."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from lychgate_conformance.contract.linearizability import Call, Violation
+from lychgate_conformance.contract.scenario import Fault, FaultKind, Scenario
+from lychgate_conformance.execution.injector import SystemCall
+from lychgate_conformance.execution.roles import Roles
+from lychgate_conformance.recorder.recording import Recording
+
+
+@dataclass(frozen=True)
+class InjectedFault:
+    """A fault that has happened, with the system call and the call that it has interrupted."""
+
+    fault: Fault
+    system_call: SystemCall
+    call: Call
+
+
+@dataclass
+class Run:
+    """The record of one execution of a scenario."""
+
+    scenario: Scenario
+    history: list[Call] = field(default_factory=list)
+    earlier_calls: int = 0
+    """The number of calls in all earlier runs on this store, if this run follows a crash."""
+    begun_ns: list[int] = field(default_factory=list)
+    """The time at which each call of the history began, by the clock that strace uses."""
+    during_start: int = 0
+    """The index in the history at which the middle part of the scenario begins."""
+    system_calls: list[SystemCall] = field(default_factory=list)
+    """The system calls that worker 1 has made on the store in the middle part."""
+    enclosing_calls: list[Call] = field(default_factory=list)
+    """For each of those system calls, the call within which it was made."""
+    injected: list[InjectedFault] = field(default_factory=list)
+    roles: Roles = field(default_factory=Roles)
+    same_pauses: list[int] = field(default_factory=list)
+    """The numbers of other system calls at which the run's one pause would give the same run."""
+    plans: list[list[Call]] = field(default_factory=list)
+    """The calls of each thread or process in the last `parallel` or `fork`."""
+    stopped: Violation | None = None
+    """The reason why the run could not go on, if there is one."""
+    recording: Recording | None = None
+    has_maps: bool = False
+    """Whether worker 1 was seen with a writable memory map of a file that must survive."""
+
+    @property
+    def missed_faults(self) -> list[Fault]:
+        """The faults of the scenario whose system call was not made, or could not have them."""
+        happened = [injected.fault for injected in self.injected]
+
+        # The kill that tears a write needs no further system call, as `Runner.execute` shows.
+        if happened and happened[-1].kind.category == "short":
+            happened.append(Fault(happened[-1].system_call_number + 1, FaultKind.KILL))
+        return [fault for fault in self.scenario.faults if fault not in happened]
