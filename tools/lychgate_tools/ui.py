@@ -306,18 +306,21 @@ class Progress:
     def __exit__(self, *_: object) -> None:
         self.clear()
 
-    def update(self, done: float, note: str = "", share: float = 0.0) -> None:
+    def update(
+        self, done: float, note: str = "", share: float = 0.0, at_once: bool = False
+    ) -> None:
         """Report that `done` units are finished. `note` names the work that is in progress.
 
         If the units differ in length, `share` (0 to 1) says how much of the whole time is over.
+        Most updates are not shown, so the last one before a long wait needs `at_once`.
         """
         now = time.monotonic()
         with self._lock:
             elapsed_s = now - self._start
-            if elapsed_s < self._QUIET_S:  # Quick work needs no progress line.
-                return
             interval_s = self._TTY_EVERY_S if self._tty else self._PLAIN_EVERY_S
-            if self._shown_at is not None and now - self._shown_at < interval_s:
+            is_quick = elapsed_s < self._QUIET_S  # Quick work needs no progress line.
+            is_too_soon = self._shown_at is not None and now - self._shown_at < interval_s
+            if (is_quick or is_too_soon) and not at_once:
                 return
 
             self._shown_at = now

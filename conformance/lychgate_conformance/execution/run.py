@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from dataclasses import dataclass, field
 
 from lychgate_conformance.contract.linearizability import Call, Violation
@@ -36,6 +37,8 @@ class Run:
     """The system calls that worker 1 has made on the store in the middle part."""
     enclosing_calls: list[Call] = field(default_factory=list)
     """For each of those system calls, the call within which it was made."""
+    second_system_calls: list[SystemCall] = field(default_factory=list)
+    """The system calls that the second victim has made on the store while worker 1 was paused."""
     injected: list[InjectedFault] = field(default_factory=list)
     roles: Roles = field(default_factory=Roles)
     same_pauses: list[int] = field(default_factory=list)
@@ -53,7 +56,7 @@ class Run:
         """The faults of the scenario whose system call was not made, or could not have them."""
         happened = [injected.fault for injected in self.injected]
 
-        # The kill that tears a write needs no further system call, as `Runner.execute` shows.
-        if happened and happened[-1].kind.category == "short":
+        # The kill that tears a write of worker 1 needs no further system call, as the runner shows.
+        if happened and happened[-1].kind.category == "short" and not self.scenario.second_victim:
             happened.append(Fault(happened[-1].system_call_number + 1, FaultKind.KILL))
-        return [fault for fault in self.scenario.faults if fault not in happened]
+        return list(Counter(self.scenario.all_faults) - Counter(happened))

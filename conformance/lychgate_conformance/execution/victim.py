@@ -1,8 +1,11 @@
 """A victim, which is a worker whose system calls are numbered and get faults.
 
-The `injector` holds each system call of such a worker. The victim decides what happens to it: most
-calls only go on, and the one whose number a fault names is paused, fails, is short, or never comes
-because the worker dies. What other workers do during a pause is up to the runner.
+The `injector` holds each system call of such a worker, and most of them only go on. At the one that
+a fault names, the victim raises `FaultIsDue`, and stays held while the runner lets others act. Then
+`resume` lets that call proceed, fails it, shortens it, or kills the worker.
+
+Worker 1 is a victim in the middle part of a scenario. During its last pause, another worker can be
+the second victim.
 """
 
 from __future__ import annotations
@@ -11,7 +14,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
-from typing import assert_never
+from typing import NamedTuple, assert_never
 
 from lychgate_conformance.contract.linearizability import Call
 from lychgate_conformance.contract.scenario import Fault, FaultKind
@@ -21,42 +24,53 @@ from lychgate_conformance.execution.run import InjectedFault
 from lychgate_conformance.execution.target import BackendUnderTest
 
 
+class FaultIsDue(Exception):
+    """The signal that a victim is held before the system call of a fault."""
+
+    def __init__(self, injected: InjectedFault) -> None:
+        super().__init__(injected.fault)
+        self.injected = injected
+
+
 class Killed(Exception):
     """The signal that an injected fault must kill the victim."""
+
+
+class _Hold(NamedTuple):
+    """A system call that waits for `Victim.resume`, and the fault that it then gets."""
+
+    held: Held
+    injected: InjectedFault
 
 
 class Victim:
     """Numbers the system calls that one worker makes on the store, and applies its faults."""
 
-    def __init__(
-        self,
-        backend: BackendUnderTest,
-        root: Path,
-        faults: tuple[Fault, ...],
-        on_fault: Callable[[InjectedFault], None],
-    ) -> None:
-        """Prepare the faults of a worker whose store is below `root`.
-
-        `on_fault` is called for each of them, while the worker is held before its system call.
-        """
+    def __init__(self, backend: BackendUnderTest, root: Path, faults: tuple[Fault, ...]) -> None:
+        """Prepare the faults of a worker whose store is below `root`."""
         self.system_calls: list[SystemCall] = []
         """The system calls that the worker has made on the store while it was armed."""
         self.enclosing_calls: list[Call] = []
         """For each of those system calls, the call within which it was made."""
         self.same_pauses: list[int] = []
         """The numbers of other system calls at which its one pause would give the same run."""
-        self.lists_all = False
-        """Whether it also lists the system calls of the calls that follow its last fault."""
+        self.lists_all = not faults
+        """Whether it lists system calls even in a call that begins when no fault is left."""
 
         self._backend = backend
         self._root = root
         self._faults = faults
-        self._on_fault = on_fault
 
         self._faults_left = len(faults)
         self._is_armed = False
+        self._hold: _Hold | None = None
         self._pause: Pause | None = None  # All system calls since this pause commute with it.
         self._failing_system_call = ""  # Every system call of this name fails.
+
+    @property
+    def is_held(self) -> bool:
+        """Whether the worker waits before the system call of a fault."""
+        return self._hold is not None
 
     @contextmanager
     def armed(self) -> Iterator[None]:
@@ -71,33 +85,49 @@ class Victim:
 
     def handler(self, call: Call) -> Callable[[Held], None]:
         """Return the function that answers the worker's system calls within this call."""
-        if self._is_watching():
+        if self._is_watching(call):
             return partial(self._on_system_call, call)
         return Held.go
 
-    def _is_watching(self) -> bool:
-        """Tell whether the system calls still matter. After the last fault, they rarely do."""
+    def resume(self) -> None:
+        """Apply the fault at which the worker is held. Raise Killed if that is a kill."""
+        assert self._hold is not None, "a fault is due"
+        held, injected = self._hold
+        self._hold = None
+
+        if self._pause is not None:
+            self._pause.resume()
+        self._inject(injected.fault.kind, held, injected.system_call, injected.call)
+
+    def _is_watching(self, call: Call) -> bool:
+        """Tell whether system calls still matter. After the call with the last fault, few do."""
         if self._failing_system_call:  # A lasting failure must also meet the later calls.
             return True
-        return self._is_armed and (self.lists_all or self._faults_left > 0)
+        if not self._is_armed:
+            return False
+        has_listed_part = self._last_system_call_of(call) is not None
+        return self.lists_all or self._faults_left > 0 or has_listed_part
 
     def _on_system_call(self, call: Call, held: Held) -> None:
-        """Let a held system call proceed, shorten it, fail it, or kill the worker."""
+        """Answer a held system call, or raise FaultIsDue if it has a fault."""
         system_call = self._describe(held, call)
         if system_call is None:
             held.go()
             return
 
-        kind = None
         fault = self._fault_for(system_call, call) if self._is_armed else None
-        if fault is not None:
-            self._hold(held, InjectedFault(fault, system_call, call))
-            kind = fault.kind
+        if fault is None:
+            self._inject(None, held, system_call, call)
+            return
 
-        keeps_failing = held.name == self._failing_system_call and system_call.can_fail
-        if keeps_failing and kind in (None, FaultKind.PAUSE, FaultKind.STALL):
-            kind = FaultKind.KEEP_FAILING
-        self._inject(kind, held, call)
+        # Snapshots of the files before and after a pause show which later pauses would repeat it.
+        is_only_a_pause = len(self._faults) == 1 and fault.kind is FaultKind.PAUSE
+        if is_only_a_pause and system_call.path != CONNECTION:
+            self._pause = Pause(self._root, held.thread)
+
+        self._faults_left -= 1
+        self._hold = _Hold(held, InjectedFault(fault, system_call, call))
+        raise FaultIsDue(self._hold.injected)
 
     def _describe(self, held: Held, call: Call) -> SystemCall | None:
         """Describe a held system call within `call`, or return None if it can get no fault."""
@@ -148,21 +178,13 @@ class Victim:
         else:
             self._pause = None
 
-    def _hold(self, held: Held, injected: InjectedFault) -> None:
-        """Keep the worker before the system call of a fault, while other workers act."""
-        self._faults_left -= 1
-
-        # Snapshots of the files before and after a pause show which later pauses would repeat it.
-        is_only_a_pause = len(self._faults) == 1 and injected.fault.kind is FaultKind.PAUSE
-        if is_only_a_pause and injected.system_call.path != CONNECTION:
-            self._pause = Pause(self._root, held.thread)
-
-        self._on_fault(injected)
-        if self._pause is not None:
-            self._pause.resume()
-
-    def _inject(self, kind: FaultKind | None, held: Held, call: Call) -> None:
-        """Apply a fault, if there is one, to a held system call. A pause is over by now."""
+    def _inject(
+        self, kind: FaultKind | None, held: Held, system_call: SystemCall, call: Call
+    ) -> None:
+        """Apply a fault or a lasting failure, if there is one. A pause is over by now."""
+        keeps_failing = held.name == self._failing_system_call and system_call.can_fail
+        if keeps_failing and kind in (None, FaultKind.PAUSE, FaultKind.STALL):
+            kind = FaultKind.KEEP_FAILING
         if kind is None or kind is FaultKind.PAUSE or kind is FaultKind.STALL:
             held.go()
             return

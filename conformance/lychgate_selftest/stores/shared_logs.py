@@ -1,4 +1,4 @@
-"""Two small correct logs that processes share. `../shared_logs.txt` has their mutants."""
+"""Small correct logs that processes share. Their mutants are in the folder above."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import os
 import secrets
 import time
 from collections.abc import Iterator, Mapping
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from typing import ClassVar
 
 from lychgate_conformance.mutants.stores.durable import Durable, Row, opened
@@ -61,6 +61,41 @@ def _live(rows: list[Row]) -> list[Row]:
     """Return the newest row of each id, unless that is a tombstone."""
     newest = {row["id"]: row for row in rows}
     return [row for row in newest.values() if "task" in row]
+
+
+class NamedOwners(Durable):
+    """A store in which each file has a lock for changes, which is a link to its owner's process id.
+
+    It survives kills and races. It is not meant for errors, because a failed unlink keeps a lock.
+    """
+
+    capabilities: ClassVar[Mapping[str, object]] = {"pending_scope": "all", "uses_path": True}
+
+    @contextmanager
+    def changing(self, file: str) -> Iterator[None]:
+        while not self.try_lock(file):
+            time.sleep(0.01)
+        try:
+            yield
+        finally:
+            with suppress(FileNotFoundError):
+                os.unlink(f"{file}.owner")
+
+    def try_lock(self, file: str) -> bool:
+        try:
+            os.symlink(str(os.getpid()), f"{file}.owner")
+        except FileExistsError:
+            with self.locked():  # Those who break a lock must take turns.
+                self.break_if_stale(f"{file}.owner")
+            return False
+        return True
+
+    def break_if_stale(self, lock: str) -> None:
+        with suppress(FileNotFoundError):
+            owner = os.readlink(lock)
+            has_ended = not os.path.exists(f"/proc/{owner}/cwd")  # Unlike kill, this sees a zombie.
+            if has_ended and os.readlink(lock) == owner:  # It may have unlocked before its end.
+                os.unlink(lock)
 
 
 class SharedQueue:

@@ -25,8 +25,14 @@ from model_tests.harness.paths import ROOT
 
 MUTANTS = trial.suite_mutants()
 FIRST_WINS = MUTANTS["first-wins"]
-SAMPLE = {*list(MUTANTS)[::10], *switches()}
-"""The quick profile tries the bugs of the chapters, and a tenth of the others."""
+_TARGETS = re.compile(r"-halfway|^damage|second-instance|byte-limits|enqueue-large")
+_TARGETED = [name for name, mutant in MUTANTS.items() if _TARGETS.search(mutant.notes["suite"])]
+_OTHERS = [name for name in MUTANTS if name not in _TARGETED]
+SAMPLE = {*switches(), *_TARGETED[::3], *_OTHERS[::10]}
+"""The quick profile tries the bugs of the chapters, and a tenth of the others.
+
+It tries a third of those for a second victim and for an outbox's files, as few others reach there.
+"""
 
 DEAD_LETTERS = ROOT / "spec" / "dead-letters"
 BROKEN_DESIGNS = re.findall(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import fcntl
+import re
 import shlex
 import time
 from contextlib import suppress
@@ -98,10 +99,15 @@ def test_a_stall_waits_for_all_other_groups() -> None:
     assert steps[-1] == "pause add-task-beside"
 
 
-def test_the_command_of_a_finding_repeats_its_stall(capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_command_announces_a_stall_and_repeats_its_finding(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
     main(["conform", "--mutant=timeout-is-a-removal", "--only=pause", "--scenario=add-task-beside"])
-    text = capsys.readouterr().out
+    text, progress = capsys.readouterr()
     assert "stalled before" in text and ":stall(2/done:b)" in text
+
+    # The line that stays during the stall says why, and promises no time.
+    assert re.search(r"steps  [\d.]+/s  waiting for lock timeouts\n", progress)
 
     command = text.partition("repeat:")[2].partition("\n\n")[0]
     assert main(shlex.split(command)[1:]) == 1
