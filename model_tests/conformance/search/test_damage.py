@@ -1,0 +1,181 @@
+"""The tests of an outbox's files blame no correct outbox, and say what they have done to it."""
+
+from __future__ import annotations
+
+import base64
+import itertools
+import json
+import os
+import tracemalloc
+import zlib
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, ClassVar
+
+import pytest
+
+from examples.sqlite_queue import QueueError
+from lychgate_conformance import Kind, Options, Report, Target, run
+from lychgate_conformance.powercut.state import CrashState, crash_state_of
+from lychgate_conformance.recorder.recording import snapshot
+from lychgate_conformance.report.data import as_junit
+from lychgate_conformance.report.text import as_text
+from lychgate_conformance.search.fixed_tests import try_fixed_test
+from lychgate_conformance.suite import opened
+from lychgate_selftest.stores.log_queue import Event, Fields, LogQueue
+
+
+class Checked(LogQueue):
+    """A correct outbox whose log only grows. It reports a bad line, unless that is the last one."""
+
+    capabilities: ClassVar[Mapping[str, object]] = {
+        **LogQueue.capabilities,
+        "reports_damage": True,
+        "reclaims_space": False,
+    }
+
+    def __init__(self, path: str, now_ms: int | None = None) -> None:
+        super().__init__(path, now_ms)
+        self.size_max = 1 << 30
+
+    def replay(self, data: bytes) -> int:
+        size = super().replay(data)
+        if b"\n" in data[size:-1]:
+            self.report_damage()
+        return size
+
+    def report_damage(self) -> None:
+        raise QueueError("corrupt", "a line before the last one is damaged")
+
+
+class Compressed(Checked):
+    """Its lines take a few bytes if the payloads are alike, so that 64 zeros would cover many."""
+
+    def line(self, row: object) -> bytes:
+        packer = zlib.compressobj(wbits=-15, zdict=self.usual_text())
+        packed = packer.compress(json.dumps(row).encode()) + packer.flush()
+        body = base64.b85encode(packed)
+        return b"%08x %b\n" % (zlib.crc32(body), body)
+
+    def event(self, line: bytes) -> Event | None:
+        body = line[9:-1]
+        if not line.endswith(b"\n") or line[:9] != b"%08x " % zlib.crc32(body):
+            return None
+        unpacker = zlib.decompressobj(wbits=-15, zdict=self.usual_text())
+        found: Event = json.loads(unpacker.decompress(base64.b85decode(body)))
+        return found
+
+    def usual_text(self) -> bytes:
+        item = {"state": "waiting", "attempts": 0, "until_ms": 0, "reason": None, "payload": ""}
+        return json.dumps(["item", 1, item]).encode()
+
+
+def damage(store: Any, name: str, **options: Any) -> Report:
+    return run(Target(store, call_limit_s=1), Options(["damage"], name, **options))
+
+
+# --- correct outboxes -----------------------------------------------------------------------------
+
+
+@pytest.mark.slow
+def test_zeros_cost_a_compressed_log_no_more_items_than_a_torn_tail() -> None:
+    report = damage(Compressed, "zeroed-bytes")
+    assert report.exit_code == 0, as_text(report)
+
+
+def test_files_that_change_during_a_copy_are_copied_again(monkeypatch: pytest.MonkeyPatch) -> None:
+    copies = itertools.count()
+
+    def sometimes_half_done(directory: Path) -> CrashState:
+        """Copy the files as if a thread of the queue were just replacing its log."""
+        contents = snapshot(directory).by_path()
+        if next(copies) % 4 == 0:
+            del contents["store/log"]
+        return crash_state_of(contents)
+
+    monkeypatch.setattr("lychgate_conformance.search.damage.snapshot", sometimes_half_done)
+    report = damage(Checked, "missing-file")
+    assert report.exit_code == 0, as_text(report)
+
+
+@pytest.mark.slow
+def test_few_copies_of_a_preallocated_file_are_in_memory_at_once() -> None:
+    reserved_bytes = 1 << 20
+
+    class Preallocates(Checked):
+        def recover(self) -> None:
+            Path(self.directory, "reserve").write_bytes(bytes(reserved_bytes))
+            super().recover()
+
+    with opened(Target(Preallocates)) as backend:
+        tracemalloc.start()
+        try:
+            try_fixed_test(backend, "missing-file", Options(), is_preview=False)
+            _, peak_bytes = tracemalloc.get_traced_memory()
+        finally:
+            tracemalloc.stop()
+    assert peak_bytes < 30 * reserved_bytes  # The suite makes more than a hundred copies.
+
+
+# --- broken outboxes ------------------------------------------------------------------------------
+
+
+def test_a_later_error_does_not_excuse_an_altered_item() -> None:
+    class ReportsTooLate(Checked):
+        is_damaged = False
+
+        def event(self, line: bytes) -> Event | None:
+            if (checked := super().event(line)) is not None:
+                return checked
+            self.is_damaged = True
+            unchecked: Event = json.loads(line[9:])
+            return unchecked
+
+        def claim(self, lease_ms: int) -> Fields:
+            outcome = super().claim(lease_ms)
+            if self.is_damaged and outcome["result"] == "EMPTY":
+                self.report_damage()
+            return outcome
+
+    [finding] = damage(ReportsTooLate, "flipped-bit").findings
+    assert str(finding.signature) == "damage flip changed"
+
+
+def test_a_finding_names_the_damage_that_has_ended_the_process() -> None:
+    class Aborts(Checked):
+        def report_damage(self) -> None:
+            os._exit(1)
+
+    [finding] = damage(Aborts, "zeroed-bytes").findings
+    assert finding.effect == "dies"
+    assert finding.text.startswith(
+        "after close, the suite writes 64 zeros at byte 0 of the file log"
+    )
+
+
+def test_the_seed_moves_the_damage() -> None:
+    class Silent(Checked):
+        def report_damage(self) -> None:
+            pass
+
+    [finding] = damage(Silent, "flipped-bit", seed=2).findings
+    assert "flips a bit in byte 2 of" in finding.text and "--seed 2" in finding.command
+
+
+# --- the report -----------------------------------------------------------------------------------
+
+
+def test_a_task_store_hears_of_damage_only_if_it_asks() -> None:
+    for options in Options(scenario="task:a"), Options(["calls"], "task:a"):
+        report = run(Target("minimal"), options)
+        assert "damage" not in as_text(report) + as_junit(report)
+
+    asked = run(Target("minimal"), Options([Kind.DAMAGE]))
+    assert asked.exit_code == 2 and "only a delivery queue" in as_text(asked)
+
+
+def test_the_report_of_an_outbox_names_the_capabilities_that_turn_tests_on() -> None:
+    text = as_text(run(Target(LogQueue, {"multi_process": False}), Options(scenario="put:a")))
+    assert "damage: the backend does not declare reports_damage" in text
+    assert "the limits in bytes (needs limits and bounded_files)" in text
+    assert "a second instance (needs multi_process and the feature again)" in text
