@@ -48,28 +48,6 @@ class Checked(LogQueue):
         raise QueueError("corrupt", "a line before the last one is damaged")
 
 
-class Compressed(Checked):
-    """Its lines take a few bytes if the payloads are alike, so that 64 zeros would cover many."""
-
-    def line(self, row: object) -> bytes:
-        packer = zlib.compressobj(wbits=-15, zdict=self.usual_text())
-        packed = packer.compress(json.dumps(row).encode()) + packer.flush()
-        body = base64.b85encode(packed)
-        return b"%08x %b\n" % (zlib.crc32(body), body)
-
-    def event(self, line: bytes) -> Event | None:
-        body = line[9:-1]
-        if not line.endswith(b"\n") or line[:9] != b"%08x " % zlib.crc32(body):
-            return None
-        unpacker = zlib.decompressobj(wbits=-15, zdict=self.usual_text())
-        found: Event = json.loads(unpacker.decompress(base64.b85decode(body)))
-        return found
-
-    def usual_text(self) -> bytes:
-        item = {"state": "waiting", "attempts": 0, "until_ms": 0, "reason": None, "payload": ""}
-        return json.dumps(["item", 1, item]).encode()
-
-
 def damage(store: Any, name: str, **options: Any) -> Report:
     return run(Target(store, call_limit_s=1), Options(["damage"], name, **options))
 
@@ -77,10 +55,14 @@ def damage(store: Any, name: str, **options: Any) -> Report:
 # --- correct outboxes -----------------------------------------------------------------------------
 
 
-@pytest.mark.slow
-def test_zeros_cost_a_compressed_log_no_more_items_than_a_torn_tail() -> None:
-    report = damage(Compressed, "zeroed-bytes")
-    assert report.exit_code == 0, as_text(report)
+def test_no_compression_makes_an_item_shorter_than_a_stretch_of_zeros() -> None:
+    """Otherwise 64 zeros at the end of a log could cost more items than a torn tail may."""
+    with opened(Target(Checked)) as backend:
+        history = try_fixed_test(backend, "missing-file", Options(), is_preview=False).run.history
+
+    payloads = [call.request["payload"]["data"] for call in history if call.method == "enqueue"]
+    compressed = zlib.compress(b"".join(map(base64.b64decode, payloads)), level=9)
+    assert len(compressed) >= 64 * len(payloads) > 0
 
 
 def test_files_that_change_during_a_copy_are_copied_again(monkeypatch: pytest.MonkeyPatch) -> None:
