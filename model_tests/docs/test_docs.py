@@ -309,7 +309,7 @@ def _text(name: str) -> str:
 
 def test_the_guide_for_authors_quotes_the_contract() -> None:
     assert inspect.getsource(Backend).removeprefix("@runtime_checkable\n") in _text(
-        "reference/conformance.md"
+        "reference/contract.md"
     )
 
 

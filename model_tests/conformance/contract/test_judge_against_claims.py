@@ -180,7 +180,7 @@ def action_of(label: str) -> Action:
 
 
 class Timers(NamedTuple):
-    """The deadlines of docs/reference/conformance.md, as the operations that must still come."""
+    """The deadlines of docs/reference/claims.md, as the operations that must still come."""
 
     countdowns: frozenset[tuple[Action, tuple[str, ...]]] = frozenset()
 
