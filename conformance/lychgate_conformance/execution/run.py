@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from dataclasses import dataclass, field
 
 from lychgate_conformance.contract.linearizability import Call, Violation
@@ -54,9 +53,12 @@ class Run:
     @property
     def missed_faults(self) -> list[Fault]:
         """The faults of the scenario whose system call was not made, or could not have them."""
-        happened = [injected.fault for injected in self.injected]
+        first = [each.fault for each in self.injected if each.call.operation.worker == 1]
+        second = [each.fault for each in self.injected if each.call.operation.worker != 1]
 
-        # The kill that tears a write of worker 1 needs no further system call, as the runner shows.
-        if happened and happened[-1].kind.category == "short" and not self.scenario.second_victim:
-            happened.append(Fault(happened[-1].system_call_number + 1, FaultKind.KILL))
-        return list(Counter(self.scenario.all_faults) - Counter(happened))
+        # If no system call follows a short write, `Runner.execute` still kills worker 1.
+        if first and first[-1].kind.category == "short":
+            first.append(Fault(first[-1].system_call_number + 1, FaultKind.KILL))
+
+        missed = [fault for fault in self.scenario.faults if fault not in first]
+        return missed + [fault for fault in self.scenario.second_faults if fault not in second]

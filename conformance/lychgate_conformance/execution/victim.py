@@ -100,13 +100,15 @@ class Victim:
         self._inject(injected.fault.kind, held, injected.system_call, injected.call)
 
     def _is_watching(self, call: Call) -> bool:
-        """Tell whether system calls still matter. After the call with the last fault, few do."""
+        """Tell whether to look at the system calls of a call, which is slower than to pass them."""
         if self._failing_system_call:  # A lasting failure must also meet the later calls.
             return True
         if not self._is_armed:
             return False
-        has_listed_part = self._last_system_call_of(call) is not None
-        return self.lists_all or self._faults_left > 0 or has_listed_part
+
+        # The call that has had the last fault is listed to its end, which `same_pauses` needs.
+        is_partly_listed = self._last_system_call_of(call) is not None
+        return self.lists_all or self._faults_left > 0 or is_partly_listed
 
     def _on_system_call(self, call: Call, held: Held) -> None:
         """Answer a held system call, or raise FaultIsDue if it has a fault."""
