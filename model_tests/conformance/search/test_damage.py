@@ -65,6 +65,23 @@ def test_no_compression_makes_an_item_shorter_than_a_stretch_of_zeros() -> None:
     assert len(compressed) >= 64 * len(payloads) > 0
 
 
+def test_a_copied_lock_names_no_living_process() -> None:
+    class NamesItsOwner(Checked):
+        def recover(self) -> None:
+            owners = list(Path(self.directory).glob("*.owner"))
+            if any(os.path.exists(f"/proc/{owner.stem}") for owner in owners):
+                raise QueueError("locked", "the owner is alive")
+            Path(self.directory, f"{os.getpid()}.owner").touch()
+            super().recover()
+
+        def close(self) -> None:
+            Path(self.directory, f"{os.getpid()}.owner").unlink()
+            super().close()
+
+    report = damage(NamesItsOwner, "missing-file")
+    assert report.exit_code == 0, as_text(report)
+
+
 def test_files_that_change_during_a_copy_are_copied_again(monkeypatch: pytest.MonkeyPatch) -> None:
     copies = itertools.count()
 

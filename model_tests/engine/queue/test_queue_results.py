@@ -81,7 +81,7 @@ class CompiledCoroutine:
 
 
 class TracedCoroutine:
-    """A proxy that passes for the coroutine within it, as one that is made with wrapt does."""
+    """An awaitable proxy that passes for the coroutine within it, as tracing libraries have."""
 
     def __init__(self, work: Work) -> None:
         self.work = work
@@ -98,7 +98,7 @@ def native(work: Work) -> object:
     return work
 
 
-EACH_COROUTINE = pytest.mark.parametrize("wrap", [native, CompiledCoroutine, TracedCoroutine])
+EACH_COROUTINE = pytest.mark.parametrize("wrap", [native, CompiledCoroutine])
 
 
 @EACH_COROUTINE
@@ -137,6 +137,30 @@ def test_a_coroutine_fails_without_an_event_loop(wrap: Callable[[Work], object])
     [dead] = dead_tasks(decorator(lambda: wrap(work)), is_async=False)
     work.close()
     assert "has returned a coroutine" in dead.error_message
+
+
+def test_the_proxy_of_a_coroutine_runs() -> None:
+    ran = []
+
+    async def work() -> None:
+        ran.append(True)
+
+    assert dead_tasks(lambda: TracedCoroutine(work()), is_async=True) == []
+    assert ran == [True]
+
+
+@EACH_WAY_TO_RUN
+def test_a_result_may_have_a_type_without_a_hash(
+    decorate: Callable[[Function], Function], is_async: bool
+) -> None:
+    class Comparable(type):
+        def __eq__(cls, other: object) -> bool:
+            return cls is other
+
+    class Result(metaclass=Comparable):
+        pass
+
+    assert dead_tasks(decorate(Result), is_async) == []
 
 
 @EACH_WAY_TO_RUN
@@ -204,11 +228,15 @@ def test_a_lazy_result_is_not_loaded(
 def test_a_lazy_result_that_offers_await_may_fail_to_load(
     decorate: Callable[[Function], Function], is_async: bool
 ) -> None:
+    loads = []
+
     class Lazy:
         def __getattribute__(self, name: str) -> object:
+            loads.append(name)
             raise RuntimeError("the request has ended")
 
         def __await__(self) -> Generator[Any, None, None]:
             raise RuntimeError("the request has ended")
 
     assert dead_tasks(decorate(Lazy), is_async) == []
+    assert not (loads and decorate is async_decorator), "it was loaded on the event loop"
