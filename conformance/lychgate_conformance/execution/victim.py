@@ -54,6 +54,8 @@ class Victim:
         """For each of those system calls, the call within which it was made."""
         self.same_pauses: list[int] = []
         """The numbers of other system calls at which its one pause would give the same run."""
+        self.finds_same_pauses = False
+        """Whether it fills `same_pauses`, for which it must take snapshots of the files."""
         self.lists_all = not faults
         """Whether it lists system calls even in a call that begins when no fault is left."""
 
@@ -124,7 +126,7 @@ class Victim:
 
         # Snapshots of the files before and after a pause show which later pauses would repeat it.
         is_only_a_pause = len(self._faults) == 1 and fault.kind is FaultKind.PAUSE
-        if is_only_a_pause and system_call.path != CONNECTION:
+        if self.finds_same_pauses and is_only_a_pause and system_call.path != CONNECTION:
             self._pause = Pause(self._root, held.thread)
 
         self._faults_left -= 1
