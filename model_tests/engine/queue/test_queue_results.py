@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any
 
 import pytest
@@ -129,6 +129,31 @@ def test_a_returned_coroutine_has_the_time_limit(wrap: Callable[[Work], object])
     function = async_decorator(lambda: wrap(asyncio.sleep(3600)))
     [dead] = dead_tasks(function, is_async=True, time_limit=0.01)
     assert dead.error_class.endswith("TimeLimitExceeded")
+
+
+@pytest.mark.parametrize("is_decorated", [False, True])
+def test_a_task_that_catches_its_time_limit_tidies_up_and_fails(is_decorated: bool) -> None:
+    events = []
+
+    async def work() -> None:
+        with suppress(asyncio.CancelledError):
+            await asyncio.sleep(3600)
+        await asyncio.sleep(0)
+        events.append("tidied up")
+
+    function = async_decorator(work) if is_decorated else work
+    [dead] = dead_tasks(function, is_async=True, time_limit=0.01)
+    assert dead.error_class.endswith("TimeLimitExceeded")
+    assert events == ["tidied up"]
+
+
+def test_a_task_may_catch_a_timeout_of_its_own() -> None:
+    async def work() -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(0):
+                await asyncio.sleep(3600)
+
+    assert dead_tasks(work, is_async=True, time_limit=3600) == []
 
 
 @EACH_COROUTINE
