@@ -48,6 +48,25 @@ class Checked(LogQueue):
         raise QueueError("corrupt", "a line before the last one is damaged")
 
 
+class Counted(Checked):
+    """A correct outbox that notes its highest number in a small file, and reports its loss."""
+
+    def recover(self) -> None:
+        self.counter = Path(self.directory, "counter")
+        if os.path.exists(self.log) and not self.counter.exists():
+            self.report_lost_counter()
+        self.counter.touch()
+        super().recover()
+
+    def enqueue(self, payload: bytes) -> Fields:
+        outcome = super().enqueue(payload)
+        self.counter.write_text(str(self.high))
+        return outcome
+
+    def report_lost_counter(self) -> None:
+        raise QueueError("corrupt", "the counter is missing")
+
+
 def damage(store: Any, name: str, **options: Any) -> Report:
     return run(Target(store, call_limit_s=1), Options(["damage"], name, **options))
 
@@ -79,6 +98,28 @@ def test_a_copied_lock_names_no_living_process() -> None:
             super().close()
 
     report = damage(NamesItsOwner, "missing-file")
+    assert report.exit_code == 0, as_text(report)
+
+
+def test_a_small_index_stays_a_log_although_a_claim_overwrites_an_entry() -> None:
+    class Indexed(Checked):
+        """An item counts only once it has its byte in the index, which a claim changes."""
+
+        def recover(self) -> None:
+            super().recover()
+            self.index = Path(self.directory, "index")
+            self.index.touch()
+            count = self.index.stat().st_size
+            self.known = {seq: item for seq, item in self.known.items() if seq <= count}
+
+        def append(self, event: Event) -> None:
+            super().append(event)
+            what, seq, *_ = event
+            with self.index.open("r+b") as index:
+                index.seek(seq - 1)
+                index.write(what[0].encode())
+
+    report = damage(Indexed, "missing-file")
     assert report.exit_code == 0, as_text(report)
 
 
@@ -138,6 +179,65 @@ def test_a_later_error_does_not_excuse_an_altered_item() -> None:
 
     [finding] = damage(ReportsTooLate, "flipped-bit").findings
     assert str(finding.signature) == "damage flip changed"
+
+
+@pytest.mark.parametrize("seed", range(1, 4))
+def test_each_seed_cuts_a_sealed_segment_between_two_records(seed: int) -> None:
+    class AcceptsWholeLines(Checked):
+        """Its first segment has four items, but it does not check that all of them are there."""
+
+        def replay(self, data: bytes) -> int:
+            if self.log.endswith("2"):
+                sealed = Path(self.directory, "log").read_bytes()
+                if not sealed or super().replay(sealed) < len(sealed):
+                    self.report_damage()
+            return super().replay(data)
+
+        def recover(self) -> None:
+            if os.path.exists(f"{self.log}2"):
+                self.log += "2"
+            super().recover()
+
+        def enqueue(self, payload: bytes) -> Fields:
+            if self.high == 4:
+                self.log += "2"
+                Path(self.log).touch()
+            return super().enqueue(payload)
+
+    [finding] = damage(AcceptsWholeLines, "short-file", seed=seed).findings
+    assert str(finding.signature) == "damage cut lost"
+
+
+@pytest.mark.parametrize("seed", range(1, 4))
+def test_each_seed_flips_a_bit_in_a_length(seed: int) -> None:
+    class TrustsALength(Checked):
+        """It takes a record for torn if its length reaches beyond the end of the log."""
+
+        def write(self, fd: int, data: bytes) -> None:
+            for line in data.splitlines(keepends=True):
+                os.write(fd, len(line).to_bytes(3) + line)
+
+        def recover(self) -> None:
+            Path(self.log).touch()
+            data = Path(self.log).read_bytes()
+            while (end := 3 + int.from_bytes(data[:3])) <= len(data):
+                if self.replay(data[3:end]) != end - 3:
+                    self.report_damage()
+                data = data[end:]
+            self.poisoned = False
+
+    [finding] = damage(TrustsALength, "flipped-bit", seed=seed).findings
+    assert str(finding.signature) == "damage flip lost"
+
+
+def test_a_small_file_that_each_enqueue_overwrites_is_no_log() -> None:
+    class StartsAfresh(Counted):
+        def report_lost_counter(self) -> None:
+            os.unlink(self.log)
+
+    [finding] = damage(StartsAfresh, "missing-file").findings
+    assert finding.effect == "lost" and "deletes the file counter" in finding.text
+    assert damage(Counted, "missing-file").exit_code == 0
 
 
 def test_a_finding_names_the_damage_that_has_ended_the_process() -> None:
