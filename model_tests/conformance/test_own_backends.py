@@ -12,6 +12,7 @@ from typing import cast
 
 import pytest
 
+from examples.plain_sqlite import Fifo
 from lychgate_conformance import Options, Target, run
 from lychgate_conformance.adapter.plain_store import ServedQueue, mapped
 from lychgate_conformance.report.text import as_text
@@ -57,6 +58,15 @@ def test_a_plain_queue_without_files_is_not_read_from_files(tmp_path: Path) -> N
     ids = [first.add_task(number) for number in range(3)]
     first.remove_task(ids[0])
     assert second.pending_tasks() == first.pending_tasks() == [(ids[1], 1, None), (ids[2], 2, None)]
+
+
+def test_a_plain_queue_of_several_processes_is_told_which_methods_it_needs() -> None:
+    class Shared(Fifo):
+        capabilities = {"multi_process": True}
+
+    [finding] = run(Target(Shared), Options(scenario="open 2/task:a task:b done:b")).findings
+    assert "pop() returned" in finding.text
+    assert "offer add_task and pending_tasks" in finding.text
 
 
 def test_a_worker_runs_no_finalizer_of_the_program_that_calls_the_suite(tmp_path: Path) -> None:

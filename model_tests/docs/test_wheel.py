@@ -60,6 +60,7 @@ def test_the_wheel_works_away_from_the_checkout(wheel: Path, tmp_path: Path) -> 
         "disk.close()\n"
         "mutant = ['conform', '--mutant', 'first-wins', '--scenario', 'task:a task:a']\n"
         "assert lychgate_tools.cli.main(mutant) == 1\n"
+        "assert lychgate_tools.cli.main(['conform', '--mutant', 'queue-unlocked']) == 4\n"
         "sys.exit(lychgate_tools.cli.main(['check', '--list']))\n"
     )
     done = subprocess.run(
@@ -72,4 +73,5 @@ def test_the_wheel_works_away_from_the_checkout(wheel: Path, tmp_path: Path) -> 
     )
     assert done.returncode == 0, done.stderr
     assert "Lock" in done.stdout
+    assert "`pip install -e .` in a clone adds the others" in done.stderr
     assert Spec(site / "lychgate_tools" / "_spec").modules() == Spec(ROOT / "spec").modules()

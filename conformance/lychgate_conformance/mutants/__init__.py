@@ -1,8 +1,8 @@
 """Mutants: correct code with one deliberate bug, which one of our checks must notice.
 
 The conformance suite, the Hypothesis machines and the chapters share one catalogue, so a bug has
-the same name everywhere. `lychgate conform --mutant first-wins` runs the suite on a mutant. Those
-that a page names are installed, and a checkout has many more. `mutant.py` describes the format.
+the same name everywhere. `lychgate conform --mutant first-wins` runs the suite on a mutant. Only
+a few are installed, and a checkout has all the others. `mutant.py` describes the format.
 """
 
 from __future__ import annotations
