@@ -101,15 +101,19 @@ def test_a_copied_lock_names_no_living_process() -> None:
     assert report.exit_code == 0, as_text(report)
 
 
-def test_a_small_index_stays_a_log_although_a_claim_overwrites_an_entry() -> None:
+@pytest.mark.parametrize("reserved_bytes", [0, 64])
+def test_a_small_index_stays_a_log_although_a_claim_overwrites_an_entry(
+    reserved_bytes: int,
+) -> None:
     class Indexed(Checked):
         """An item counts only once it has its byte in the index, which a claim changes."""
 
         def recover(self) -> None:
             super().recover()
             self.index = Path(self.directory, "index")
-            self.index.touch()
-            count = self.index.stat().st_size
+            if not self.index.exists():
+                self.index.write_bytes(bytes(reserved_bytes))
+            count = len(self.index.read_bytes().rstrip(b"\0"))
             self.known = {seq: item for seq, item in self.known.items() if seq <= count}
 
         def append(self, event: Event) -> None:
