@@ -23,6 +23,11 @@ from model_tests.harness.needs import needs_injector, needs_strace
 pytestmark = needs_injector
 
 
+class Forgets(Folder):
+    def pending_tasks(self) -> list[object]:
+        return []
+
+
 def exit_code_of(command: str) -> int:
     return main(shlex.split(command)[1:])
 
@@ -98,13 +103,10 @@ def test_a_fixed_test_shows_no_copy_of_its_command() -> None:
 
 
 def test_it_finds_a_bug_again_that_threads_have_met_without_a_race() -> None:
-    class Forgets(Folder):
-        def pending_tasks(self) -> list[object]:
-            return []
-
     options = Options(["threads"], fail_fast=True, shrinks=False)
     [finding] = run(Target(Forgets, {"multi_thread": True}), options).findings
     assert finding.kind == "calls" and finding.recheck == finding.command
+    assert exit_code_of(finding.recheck) == 1
 
 
 def test_the_scenario_option_takes_the_names_that_the_suite_makes_up() -> None:
