@@ -10,6 +10,7 @@ task at any time, which would excuse a second claim. Worker 4 is the task's prev
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -20,12 +21,12 @@ from lychgate_conformance.execution.run import Run
 from lychgate_conformance.execution.runner import ending, running
 from lychgate_conformance.execution.target import BackendUnderTest
 from lychgate_conformance.search import budget
-from lychgate_conformance.search.finding import Cause, Event, Kind, Trigger
+from lychgate_conformance.search.finding import Cause, Event, Kind, Signature, Trigger
 from lychgate_conformance.search.focus import Focus
 from lychgate_conformance.search.history_text import events_until
 from lychgate_conformance.search.pool import processors
 from lychgate_conformance.search.power_cuts.crashes import violation_of
-from lychgate_conformance.search.trial import Trial, finding_of, new_store, try_history
+from lychgate_conformance.search.trial import Trial, explains, finding_of, new_store, try_history
 
 
 class Phase(NamedTuple):
@@ -76,7 +77,7 @@ _END_OF_ROUND = parse_operations("pending done:a 2/done:a 3/done:a")
 """A last claim shows whether the task is wrongly free or stuck. Then whoever has it removes it."""
 
 
-def try_race(backend: BackendUnderTest, name: str) -> Trial:
+def try_race(backend: BackendUnderTest, name: str, known: Collection[Signature] = ()) -> Trial:
     """Run the rounds of a race on one store, and check their history."""
     race = RACES[name]
     round_starts = []  # These are indices into the history.
@@ -102,15 +103,16 @@ def try_race(backend: BackendUnderTest, name: str) -> Trial:
 
     # The race is not to blame for a bug that also shows when the workers take turns.
     scenario = _without_overlaps(race)
-    in_turn = try_history(backend, str(scenario), scenario)
-    if in_turn.findings:
-        return Trial(runner.run, in_turn.findings)
+    findings = try_history(backend, str(scenario), scenario, known).findings
+    if explains(findings, violation, known):
+        return Trial(runner.run, findings)
 
     finding = finding_of(backend, runner.run, violation, Kind.PAUSE, name)
     cause = Cause(Trigger.RACE, f"Workers 1 to 3 compete at the same moment for {race.state}.")
     focus = Focus(backend.model, runner.run.history, violation)
     history = _failed_round(runner.run, round_starts, focus)
-    return Trial(runner.run, [replace(finding, cause=cause, scenario=None, history=history)])
+    findings.append(replace(finding, cause=cause, scenario=None, history=history))
+    return Trial(runner.run, findings)
 
 
 def _failed_round(run: Run, round_starts: list[int], focus: Focus) -> tuple[Event, ...]:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
+from dataclasses import replace
 
 import pytest
 
@@ -46,6 +47,16 @@ def test_a_bug_that_shows_in_turn_is_not_called_a_race() -> None:
     with catalogue()["close-keeps-claims"].running() as program:
         report = run(Target(program), Options(scenario="race-released", shrinks=False))
     assert [finding.kind for finding in report.findings] == [Kind.CALLS]
+
+
+def test_a_known_double_claim_explains_every_effect_of_its_race() -> None:
+    """Worker 2 finishes the task that both claim, so it first shows as one that has come back."""
+    scenario = "task:a tick | pending @7:go(2/pending 2/done:held) |"
+    options = Options(["pause"], scenario, shrinks=False)
+    with catalogue()["no-row-lock"].running() as program:
+        [finding] = run(Target(program), options).findings
+        report = run(Target(program), replace(options, known={finding.signature: ""}))
+    assert finding.effect == "duplicated" and report.exit_code == 0
 
 
 def test_a_race_ends_if_the_store_does_not_free_the_task() -> None:

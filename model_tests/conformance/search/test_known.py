@@ -1,0 +1,137 @@
+"""A known failure stands in for no failure that does more harm, and for every other one.
+
+`test_races.py` has the one exception, which is a known race.
+"""
+
+from __future__ import annotations
+
+import atexit
+import json
+import shlex
+import threading
+import time
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from lychgate_conformance import Options, Report, Target, run
+from lychgate_conformance.mutants import catalogue
+from lychgate_conformance.mutants.stores.control import Control
+from lychgate_conformance.report.known import read_known
+from lychgate_tools.cli import main
+from model_tests.conformance.job_table import JobTable
+from model_tests.conformance.small_stores import Folder
+from model_tests.harness.needs import needs_injector
+
+pytestmark = [needs_injector, pytest.mark.slow]
+
+LOSS = "error add_task lost (interrupted call)"
+
+
+class RemovesAtClose(Folder):
+    """A removal stays in memory until `close` or the exit, so a kill repeats a finished task."""
+
+    def __init__(self, path: str, prefix: str, fsync_frequency: float) -> None:
+        super().__init__(path, prefix, fsync_frequency)
+        self.removed: set[str] = set()
+        atexit.register(self.close)
+
+    def remove_task(self, task_id: str) -> None:
+        self.removed.add(task_id)
+
+    def pending_tasks(self) -> list[Any]:
+        return [task for task in super().pending_tasks() if task[0] not in self.removed]
+
+    def close(self) -> None:
+        while self.removed:
+            super().remove_task(self.removed.pop())
+
+
+class AlsoSwallowsErrors(RemovesAtClose):
+    def put(self, file: Path, text: str) -> None:
+        try:
+            super().put(file, text)
+        except OSError:
+            return
+
+
+class FindsNothingInThreadsAndCannotList(Control):
+    def list_dead_tasks(self, *args: Any, **page: Any) -> Any:
+        raise RuntimeError("no such column")
+
+    def find_dead_task(self, task_id: str) -> Any:
+        if threading.current_thread() is not threading.main_thread():
+            return None
+        return super().find_dead_task(task_id)
+
+
+class ClaimsInTwoStepsAndCannotList(JobTable):
+    def pending_tasks(self) -> list[Any]:
+        now = time.time()
+        free = "NOT failed AND due <= ? AND (owner IS NULL OR claimed_at < ?)"
+        query = f"SELECT id, value FROM jobs WHERE {free}"
+        rows = self.sql(query, now, now - self.lease_s)[: self.batch_size]
+        for number, _ in rows:
+            time.sleep(0.01)  # This lets the others in, because a race has no pause.
+            claim = "UPDATE jobs SET owner = ?, claimed_at = ? WHERE id = ?"
+            self.sql(claim, self.name, now, number)
+        return [(str(number), json.loads(value), None) for number, value in rows]
+
+    def list_dead_tasks(self, *, limit: int | None, offset: int) -> list[Any]:
+        raise RuntimeError("no such column")
+
+
+def second_round(target: Target, options: Options) -> Report:
+    """Make a run, list all its titles as known, and make it again."""
+    options = replace(options, shrinks=False)
+    findings = run(target, options).findings
+    assert findings
+    known = {signature: "" for finding in findings for signature in finding.signatures}
+    return run(target, replace(options, known=known))
+
+
+def new_titles(report: Report) -> list[str]:
+    return [str(title) for finding in report.new_findings for title in finding.signatures]
+
+
+def test_a_repetition_hides_no_loss_and_the_command_repeats_that_loss(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    known = tmp_path / "known"
+    known.write_text("kill remove_task came-back (between two calls)")
+    scenario = "task:a done:a | task:b @1:fail | close"
+    options = Options(["error"], scenario, known=read_known(known), known_file=str(known))
+    assert run(Target(RemovesAtClose), options).exit_code == 0
+
+    # Shrinking would take away the removal, and with it the need for the known failures.
+    report = run(Target(AlsoSwallowsErrors), replace(options, shrinks=False))
+    assert new_titles(report) == [LOSS]
+
+    assert main(shlex.split(report.new_findings[0].command)[1:]) == 1
+    output = capsys.readouterr().out
+    assert LOSS in output and "flaky" not in output
+
+
+def test_a_bug_of_calls_hides_no_loss_in_threads() -> None:
+    target = Target(FindsNothingInThreadsAndCannotList)
+    report = second_round(target, Options(["threads"], fail_fast=True))
+    assert new_titles(report) == ["threads add_dead_task lost"]
+
+
+def test_a_bug_of_calls_hides_no_double_claim_in_a_race() -> None:
+    report = second_round(Target(ClaimsInTwoStepsAndCannotList), Options(["pause"], "race-new"))
+    [finding] = report.new_findings
+    assert (finding.kind, finding.effect) == ("pause", "duplicated")
+
+
+def test_a_loss_explains_the_milder_effects_of_its_bug() -> None:
+    """The kill alone loses an item. With the pause, a wrong result shows before that loss."""
+    scenario = (
+        "put:a put:b put:c claim,lease_ms=10800000 | claim ack @6:short(2/put:w) @7:kill"
+        " | put:d recover put:e claim,lease_ms=10800000"
+    )
+    with catalogue()["queue-no-repair"].running() as store:
+        report = second_round(Target(store), Options(["pause"], scenario))
+    assert new_titles(report) == []
