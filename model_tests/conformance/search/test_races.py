@@ -59,6 +59,19 @@ def test_a_known_double_claim_explains_every_effect_of_its_race() -> None:
     assert finding.effect == "duplicated" and report.exit_code == 0
 
 
+def test_a_repeat_lists_the_requests_to_the_server_without_their_arguments() -> None:
+    options = Options(["pause"], "task:a | pending @7:go(2/pending) |", shrinks=False)
+    with catalogue()["no-row-lock"].running() as program:
+        [finding] = run(Target(program), options).findings
+
+    [claim] = finding.system_calls
+    assert [row.text for row in claim.rows[4:7]] == [
+        "sendto(SELECT)",
+        "recvfrom(reply to SELECT)",
+        "paused before sendto(UPDATE)",
+    ]
+
+
 def test_a_race_ends_if_the_store_does_not_free_the_task() -> None:
     """With ids of the store's own, each further round would double the work of the judge."""
     capabilities = {"close_frees": False, "caller_ids": False, "atomic_handoff": False}
