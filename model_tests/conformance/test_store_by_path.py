@@ -55,7 +55,7 @@ def test_the_command_of_a_finding_tests_the_same_file(project: Path) -> None:
 
 
 @pytest.mark.slow
-def test_a_module_that_only_pytest_can_find_gets_advice(tmp_path: Path) -> None:
+def test_a_missing_module_gets_advice(tmp_path: Path) -> None:
     """With its setting `pythonpath`, pytest prints a command that cannot import the store."""
     done = _lychgate(tmp_path, "conform", "shop.store:Store")
     assert done.returncode == 3 and "PYTHONPATH=src" in done.stderr

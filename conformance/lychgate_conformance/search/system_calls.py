@@ -27,8 +27,8 @@ def system_call_lists(run: Run) -> tuple[SystemCallList, ...]:
     lists = []
     for call in faulted.values():
         rows = _near_faults(_joined(_rows(run, call)))
-        is_cut = _has_outlasted_its_pause(run, call)
-        lists.append(SystemCallList(call.operation.worker, call.method, tuple(rows), is_cut))
+        ends_early = _outlasts_worker_1(run, call)
+        lists.append(SystemCallList(call.operation.worker, call.method, tuple(rows), ends_early))
     return tuple(lists)
 
 
@@ -42,7 +42,7 @@ def _rows(run: Run, call: Call) -> Iterator[SystemCallRow]:
     own_faults = [each for each in run.injected if each.call.operation.worker == worker]
     faults = {each.fault.system_call_number: each for each in own_faults}
 
-    failing_name = ""  # After a lasting failure, each system call of this name fails.
+    failing_name = ""  # After a lasting failure, `Victim` fails each system call of this name.
     for number, (system_call, enclosing) in enumerate(pairs, 1):
         injected = faults.get(number)
         if injected is not None:
@@ -82,9 +82,12 @@ def _near_faults(rows: Sequence[SystemCallRow]) -> Iterator[SystemCallRow]:
             yield SystemCallRow(stretch[0].first, stretch[-1].last, "(omitted)")
 
 
-def _has_outlasted_its_pause(run: Run, call: Call) -> bool:
-    """Tell whether a call of the second victim went on after worker 1, and so was not counted."""
+def _outlasts_worker_1(run: Run, call: Call) -> bool:
+    """Tell whether a call of the second victim was still under way when worker 1 went on.
+
+    The runner takes the reply to such a call only after that of worker 1, so it ends later.
+    """
     if call.operation.worker == 1:
         return False
-    *_, pause = (each for each in run.injected if each.call.operation.worker == 1)
-    return call.ended > pause.call.ended
+    calls_of_worker_1 = [each.call for each in run.injected if each.call.operation.worker == 1]
+    return call.ended > calls_of_worker_1[-1].ended

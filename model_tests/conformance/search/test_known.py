@@ -1,4 +1,4 @@
-"""A known failure stands in for no failure that does more harm, and for every other one.
+"""A known failure hides no failure that does more harm, but still explains the milder ones.
 
 `test_races.py` has the one exception, which is a known race.
 """
@@ -58,6 +58,8 @@ class AlsoSwallowsErrors(RemovesAtClose):
 
 
 class FindsNothingInThreadsAndCannotList(Control):
+    """The error of its list also shows without threads, and so becomes the known failure."""
+
     def list_dead_tasks(self, *args: Any, **page: Any) -> Any:
         raise RuntimeError("no such column")
 
@@ -68,6 +70,8 @@ class FindsNothingInThreadsAndCannotList(Control):
 
 
 class ClaimsInTwoStepsAndCannotList(JobTable):
+    """The error of its list also shows without a race, and so becomes the known failure."""
+
     def pending_tasks(self) -> list[Any]:
         now = time.time()
         free = "NOT failed AND due <= ? AND (owner IS NULL OR claimed_at < ?)"
@@ -129,9 +133,16 @@ def test_a_bug_of_calls_hides_no_double_claim_in_a_race() -> None:
 def test_a_loss_explains_the_milder_effects_of_its_bug() -> None:
     """The kill alone loses an item. With the pause, a wrong result shows before that loss."""
     scenario = (
-        "put:a put:b put:c claim,lease_ms=10800000 | claim ack @6:short(2/put:w) @7:kill"
+        "put:a put:b put:c claim,lease_ms=10800000 claim | ack @2:short(2/put:w) @3:kill"
         " | put:d recover put:e claim,lease_ms=10800000"
     )
     with catalogue()["queue-no-repair"].running() as store:
         report = second_round(Target(store), Options(["pause"], scenario))
+    assert new_titles(report) == []
+
+
+def test_a_bug_with_several_known_effects_counts_with_the_worst() -> None:
+    """After a torn line, a read raises. If that read is in `open`, the store cannot be opened."""
+    with catalogue()["torn-line-fatal"].running() as store:
+        report = second_round(Target(store), Options(["pause"], "add-task-halfway"))
     assert new_titles(report) == []

@@ -32,7 +32,10 @@ class ExclusiveDraft(SharedLog):
 
 
 class HangsAfterAKill(SharedLog):
-    """A new process waits for ever if it finds a marker that only a kill can leave."""
+    """A new process waits for ever if it finds a marker that only a kill can leave.
+
+    After an error, the store sets the time of that file to 0, which tells others to ignore it.
+    """
 
     def start(self) -> None:
         if any(marker.stat().st_mtime for marker in self.log.parent.glob("*.busy")):

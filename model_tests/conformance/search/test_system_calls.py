@@ -134,6 +134,6 @@ def test_a_second_victim_has_its_own_numbers_and_its_list_ends_with_the_pause() 
         "system calls of worker 2 in add_task:",
         "@1 open(store/p-store.log)",
         "@2 paused before write(store/p-store.log) <- fault",
-        "(later ones are not listed, because worker 1 has gone on)",
+        "(not listed beyond the pause of worker 1)",
         NOT_SHOWN,
     ]
