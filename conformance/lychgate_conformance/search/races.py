@@ -104,7 +104,7 @@ def try_race(backend: BackendUnderTest, name: str, known: Collection[Signature] 
     # The race is not to blame for a bug that also shows when the workers take turns.
     scenario = _without_overlaps(race)
     findings = try_history(backend, str(scenario), scenario, known).findings
-    if explains(findings, violation, known):
+    if explains(findings, runner.run, violation, known):
         return Trial(runner.run, findings)
 
     finding = finding_of(backend, runner.run, violation, Kind.PAUSE, name)

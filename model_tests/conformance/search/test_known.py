@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import atexit
 import json
+import os
 import shlex
 import threading
 import time
@@ -20,6 +21,7 @@ from lychgate_conformance import Options, Report, Target, run
 from lychgate_conformance.mutants import catalogue
 from lychgate_conformance.mutants.stores.control import Control
 from lychgate_conformance.report.known import read_known
+from lychgate_conformance.search import budget
 from lychgate_tools.cli import main
 from model_tests.conformance.job_table import JobTable
 from model_tests.conformance.small_stores import Folder
@@ -67,6 +69,33 @@ class FindsNothingInThreadsAndCannotList(Control):
         if threading.current_thread() is not threading.main_thread():
             return None
         return super().find_dead_task(task_id)
+
+
+class DropsInAChildAndCannotList(Control):
+    """The error of its list also shows without a fork, and so becomes the known failure."""
+
+    def __init__(self, path: str, prefix: str, fsync_frequency: float) -> None:
+        super().__init__(path, prefix, fsync_frequency)
+        self.parent = os.getpid()
+
+    def list_dead_tasks(self, *args: Any, **page: Any) -> Any:
+        raise RuntimeError("no such column")
+
+    def add_dead_task(self, *args: Any, **details: Any) -> None:
+        if os.getpid() == self.parent:
+            super().add_dead_task(*args, **details)
+
+
+class MiscountsAndCannotRetry(Control):
+    """Neither bug needs threads, but which shows first depends on whether they take turns."""
+
+    def remove_dead_tasks(self, task_ids: Any) -> int:
+        return super().remove_dead_tasks(task_ids) + 10
+
+    def add_task(self, task: Any, publish_at: Any = None, task_id: str | None = None) -> str:
+        if any(pending[0] == task_id for pending in self.pending_tasks()):
+            raise RuntimeError("UNIQUE constraint failed")
+        return super().add_task(task, publish_at, task_id)
 
 
 class ClaimsInTwoStepsAndCannotList(JobTable):
@@ -122,6 +151,24 @@ def test_a_bug_of_calls_hides_no_loss_in_threads() -> None:
     target = Target(FindsNothingInThreadsAndCannotList)
     report = second_round(target, Options(["threads"], fail_fast=True))
     assert new_titles(report) == ["threads add_dead_task lost"]
+
+
+def test_a_bug_of_calls_hides_no_loss_after_a_fork() -> None:
+    options = Options(["fork"], "fork-both-work", fail_fast=True)
+    report = second_round(Target(DropsInAChildAndCannotList), options)
+    assert new_titles(report) == ["fork add_dead_task lost"]
+
+
+def test_two_known_bugs_of_calls_are_not_blamed_on_threads(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(budget, "CONCURRENT_RUNS", budget.FIRST_CONCURRENT_RUNS)
+    known = tmp_path / "known"
+    known.write_text("calls remove_dead_tasks wrong-result\ncalls add_task raises")
+    options = Options(["threads"], "threads", known=read_known(known), shrinks=False)
+    report = run(Target(MiscountsAndCannotRetry), options)
+    assert report.findings
+    assert new_titles(report) == []
 
 
 def test_a_bug_of_calls_hides_no_double_claim_in_a_race() -> None:
