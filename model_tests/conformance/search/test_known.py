@@ -98,6 +98,13 @@ class MiscountsAndCannotRetry(Control):
         return super().add_task(task, publish_at, task_id)
 
 
+class KeepsRemovedDeadTasks(Control):
+    """Its list is wrong in any order of the calls, but never lacks a dead task."""
+
+    def remove_dead_tasks(self, task_ids: Any) -> int:
+        return sum(self.find_dead_task(task_id) is not None for task_id in set(task_ids))
+
+
 class ClaimsInTwoStepsAndCannotList(JobTable):
     """The error of its list also shows without a race, and so becomes the known failure."""
 
@@ -167,6 +174,16 @@ def test_two_known_bugs_of_calls_are_not_blamed_on_threads(
     known.write_text("calls remove_dead_tasks wrong-result\ncalls add_task raises")
     options = Options(["threads"], "threads", known=read_known(known), shrinks=False)
     report = run(Target(MiscountsAndCannotRetry), options)
+    assert report.findings
+    assert new_titles(report) == []
+
+
+@pytest.mark.parametrize(("kind", "scenario"), [("threads", "threads"), ("fork", "fork-both-work")])
+def test_a_wrong_list_is_not_said_to_have_lost_what_is_added_beside_it(
+    kind: str, scenario: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(budget, "CONCURRENT_RUNS", budget.FIRST_CONCURRENT_RUNS)
+    report = second_round(Target(KeepsRemovedDeadTasks), Options([kind], scenario))
     assert report.findings
     assert new_titles(report) == []
 
