@@ -1,4 +1,5 @@
-# Runs what takes too long for each change: all of ./run --all, and Hypothesis with new seeds.
+# Runs what takes too long for each change: all of ./run --all, Hypothesis with new seeds, and ./test
+# with only the capabilities of a plain container.
 # Start it by hand before a release.
 name: Weekly
 
@@ -19,6 +20,9 @@ jobs:
       matrix:
         python: ["3.11", "3.15"]
         part: [all, explore]
+        include:
+          - python: "3.11"
+            part: container
     # The script expects root on Debian. It needs privileges because some tests mount file systems.
     container:
       image: python:${{ matrix.python }}-bookworm

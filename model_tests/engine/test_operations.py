@@ -10,7 +10,6 @@ from __future__ import annotations
 import errno
 import fcntl
 import json
-import os
 import random
 import signal
 import subprocess
@@ -182,13 +181,16 @@ def test_fifty_processes_and_half_of_them_killed(
     assert lines and lost == 0
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount a small file system")
 def test_a_full_disk(tmp_path: Path, record_property: Callable[[str, object], None]) -> None:
     """Acknowledged records survive, and the same objects work again when there is space.
 
     See requirements D18 and F2.
     """
-    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=2m", "tmpfs", str(tmp_path)], check=True)
+    command = ["mount", "-t", "tmpfs", "-o", "size=2m", "tmpfs", str(tmp_path)]
+    mount = subprocess.run(command, capture_output=True, text=True)
+    if mount.returncode:
+        pytest.skip(f"needs the right to mount a small file system: {mount.stderr}")
+
     try:
         filler = tmp_path / "filler"
         filler.write_bytes(bytes(1_000_000))

@@ -17,7 +17,7 @@ import pytest
 from lychgate_conformance import Options, Target, run
 from lychgate_conformance.execution.server import ServerCommand, prepared, serving
 from lychgate_conformance.report.text import as_text
-from model_tests.harness.needs import needs_injector
+from model_tests.harness.needs import can_act_as_others, needs_injector
 from model_tests.harness.paths import EXAMPLES
 
 RQ = Target("examples.third_party.rq_store:Rq", preload=True)
@@ -39,7 +39,7 @@ def redis_url(monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
         pytest.skip("Redis is not installed: apt install redis-server")
 
     words = ("redis-server", "--port", "0", "--unixsocket", "{socket}", "--dir", "{dir}")
-    server = ServerCommand(words, user="nobody" if os.geteuid() == 0 else "")
+    server = ServerCommand(words, user="nobody" if can_act_as_others() else "")
     # An empty Redis is ready as soon as it listens.
     with prepared(server) as command, serving(command, readiness_error=lambda: ""):
         url = f"unix://{os.environ['LYCHGATE_SOCKET']}"
