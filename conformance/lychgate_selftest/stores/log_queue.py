@@ -199,3 +199,13 @@ class LogQueue(DurableCalls):
 
     def close(self) -> None:
         os.close(self.lock)
+
+
+class StrictLogQueue(LogQueue):
+    """The same queue, which also promises that a failed call never takes effect after a read."""
+
+    capabilities: ClassVar[Mapping[str, object]] = {
+        **LogQueue.capabilities,
+        "strict_after_failure": True,
+        "dense_numbers": False,  # A mutant would otherwise fail for a mere gap in its numbers.
+    }

@@ -1,0 +1,118 @@
+"""A store with `strict_after_failure` fails if a failed change goes out with the next one."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Mapping
+from typing import Any, ClassVar
+
+import pytest
+
+from lychgate_conformance import Options, Target, run
+from lychgate_conformance.report.text import as_text
+from lychgate_selftest import trial
+from lychgate_selftest.stores.log_queue import Event, StrictLogQueue
+from lychgate_selftest.stores.remote import RemoteStore, State
+from model_tests.harness.needs import needs_connection_faults, needs_injector
+
+pytestmark = [needs_injector, pytest.mark.slow]
+
+
+class StrictClient(RemoteStore):
+    capabilities: ClassVar[Mapping[str, object]] = {
+        **RemoteStore.capabilities,
+        "strict_after_failure": True,
+    }
+
+
+class BufferedClient(StrictClient):
+    """A client that keeps what it could not commit, and sends that with its next change."""
+
+    unsent: State | None = None
+
+    def transact(self, change: Callable[[State], Any]) -> Any:
+        state = self.begin()
+        before = repr(state)
+        result = change(state)
+        if repr(state) == before:  # A read sends nothing.
+            self.commit(state)
+            return result
+
+        self.unsent = self.unsent or state
+        if self.unsent is not state:
+            change(self.unsent)
+        self.commit(self.unsent)
+        self.unsent = None
+        return result
+
+
+class BufferedAcks(StrictLogQueue):
+    """An outbox that keeps an ack for which it could not open its log, until its next item."""
+
+    unwritten: Event | None = None
+
+    def append(self, event: Event) -> None:
+        if event[0] == "ack":
+            self.unwritten = event
+            os.close(os.open(self.log, os.O_WRONLY))
+            self.unwritten = None
+        elif event[0] == "item" and self.unwritten:
+            ack, self.unwritten = self.unwritten, None
+            super().append(ack)
+        super().append(event)
+
+
+class BufferedItems(StrictLogQueue):
+    """An outbox that keeps such an item in the same way, and cannot list its items."""
+
+    unwritten: Event | None = None
+    items = None  # type: ignore[assignment]
+
+    def append(self, event: Event) -> None:
+        if event[0] == "item":
+            earlier, self.unwritten = self.unwritten, event
+            self.high = event[1]
+            os.close(os.open(self.log, os.O_WRONLY))
+            self.unwritten = None
+            if earlier:
+                super().append(earlier)
+        super().append(event)
+
+
+def effects(store: Any, scenario: str) -> set[str]:
+    """Return the effects that errors have in a scenario. Without any, the run must pass."""
+    report = run(Target(store), Options(["error"], scenario, shrinks=False))
+    assert report.exit_code == (1 if report.findings else 0), as_text(report)
+    return {finding.effect for finding in report.findings}
+
+
+@pytest.mark.parametrize(
+    "name", ["failed-record-goes-out-later", "queue-failed-item-goes-out-later"]
+)
+def test_a_store_on_files_fails(name: str) -> None:
+    assert trial.problem(trial.suite_mutants()[name]) == ""
+
+
+@needs_connection_faults
+@pytest.mark.parametrize(
+    ("scenario", "effect"),
+    [
+        ("add-task-and-read", "came-back"),
+        ("remove-task-and-read", "lost"),
+        ("add-dead-and-read", "came-back"),
+        ("remove-dead-and-read", "lost"),
+    ],
+)
+def test_the_client_of_a_server_fails_too(scenario: str, effect: str) -> None:
+    with RemoteStore.serving():
+        assert effects(BufferedClient, scenario) == {effect}
+        assert effects(StrictClient, scenario) == set()
+
+
+def test_an_outbox_fails_for_a_late_ack() -> None:
+    assert effects(BufferedAcks, "ack-and-read") == {"lost"}
+    assert effects(StrictLogQueue, "ack-and-read") == set()
+
+
+def test_a_claim_is_the_read_of_an_outbox_without_a_list() -> None:
+    assert effects(BufferedItems, "enqueue-and-read")
