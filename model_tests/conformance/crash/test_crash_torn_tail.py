@@ -74,7 +74,10 @@ def test_a_torn_append_is_undecided_and_its_example_is_kept(crash: Crash) -> Non
     kept = Path(finding["kept"], "log").read_bytes()
     assert kept.startswith(FIRST_LINE) and not kept.endswith(b"\n")
 
-    [reason] = report["not_judged"]
+
+@pytest.mark.parametrize("log", ["log", "new-log"])
+def test_the_user_is_asked_once_for_a_checker_that_appends(log: str, crash: Crash) -> None:
+    [reason] = crash(f"echo 1 >> {log}; sync {log} .")["not_judged"]
     assert "--check" in reason and "append a record" in reason
 
 
@@ -90,7 +93,10 @@ def test_a_torn_tail_does_not_spoil_the_fix_for_a_missing_fsync(crash: Crash) ->
 
 
 def test_a_torn_tail_does_not_end_the_search_in_a_file_that_may_be_repaired(crash: Crash) -> None:
-    """The first stage of the search finds the tail, and only a later one the lost overwrite."""
+    """A file that is overwritten after a sync may be repaired, so its search ends early.
+
+    The first stage of that search finds the tail, and only a later one the torn overwrite.
+    """
     appends = "echo 1 >> log; echo 2 >> log; sync log; echo ok"
     overwrite = "printf xy | dd of=log conv=notrunc,fsync"
     [finding] = crash(f"{appends}; {overwrite}")["undecided"]
@@ -112,7 +118,7 @@ def test_the_text_fits_a_tail_of_whole_records(crash: Crash) -> None:
     [finding] = crash("echo 1 >> log; echo 2 >> log; sync log")["undecided"]
     assert Path(finding["kept"], "log").read_bytes() == FIRST_LINE + b"1\n"
     assert outcomes(finding) == ["log has an incomplete or garbled tail"]
-    assert "even if this example ends in a whole record" in finding["suggested_fix"]
+    assert "may end between two records" in finding["suggested_fix"]
 
 
 def test_the_advice_does_not_take_every_file_for_a_log(crash: Crash) -> None:
@@ -138,4 +144,4 @@ def test_the_advised_checker_passes_only_a_log_with_tail_repair(
     report = crash(program, "--check", checker)
 
     assert report["verdict"] == verdict
-    assert all("needs tail repair" in finding["suggested_fix"] for finding in report["findings"])
+    assert all("cut it off" in finding["suggested_fix"] for finding in report["findings"])

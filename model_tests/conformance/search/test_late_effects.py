@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Mapping
+from copy import deepcopy
 from typing import Any, ClassVar
 
 import pytest
@@ -32,18 +33,24 @@ class BufferedClient(StrictClient):
 
     def transact(self, change: Callable[[State], Any]) -> Any:
         state = self.begin()
-        before = repr(state)
+        before = deepcopy(state)
         result = change(state)
-        if repr(state) == before:  # A read sends nothing.
+        if state == before:  # A read does not send the buffer.
             self.commit(state)
             return result
 
-        self.unsent = self.unsent or state
-        if self.unsent is not state:
-            change(self.unsent)
-        self.commit(self.unsent)
+        if self.unsent is not None:
+            state = self.unsent
+            change(state)
+        self.unsent = state
+        self.commit(state)
         self.unsent = None
         return result
+
+
+def check_access(path: str) -> None:
+    """Make a system call that can fail before anything is written."""
+    os.close(os.open(path, os.O_WRONLY))
 
 
 class BufferedAcks(StrictLogQueue):
@@ -54,7 +61,7 @@ class BufferedAcks(StrictLogQueue):
     def append(self, event: Event) -> None:
         if event[0] == "ack":
             self.unwritten = event
-            os.close(os.open(self.log, os.O_WRONLY))
+            check_access(self.log)
             self.unwritten = None
         elif event[0] == "item" and self.unwritten:
             ack, self.unwritten = self.unwritten, None
@@ -63,20 +70,30 @@ class BufferedAcks(StrictLogQueue):
 
 
 class BufferedItems(StrictLogQueue):
-    """An outbox that keeps such an item in the same way, and cannot list its items."""
+    """An outbox that keeps an item in the same way."""
 
     unwritten: Event | None = None
-    items = None  # type: ignore[assignment]
 
     def append(self, event: Event) -> None:
         if event[0] == "item":
             earlier, self.unwritten = self.unwritten, event
             self.high = event[1]
-            os.close(os.open(self.log, os.O_WRONLY))
+            check_access(self.log)
             self.unwritten = None
             if earlier:
                 super().append(earlier)
         super().append(event)
+
+
+class WithoutList:
+    """That outbox without the optional method `items`."""
+
+    capabilities = BufferedItems.capabilities
+
+    def __init__(self, path: str) -> None:
+        queue = BufferedItems(path)
+        self.enqueue, self.claim, self.ack = queue.enqueue, queue.claim, queue.ack
+        self.retry, self.quarantine, self.close = queue.retry, queue.quarantine, queue.close
 
 
 def effects(store: Any, scenario: str) -> set[str]:
@@ -115,4 +132,4 @@ def test_an_outbox_fails_for_a_late_ack() -> None:
 
 
 def test_a_claim_is_the_read_of_an_outbox_without_a_list() -> None:
-    assert effects(BufferedItems, "enqueue-and-read")
+    assert effects(WithoutList, "enqueue-and-read") == {"came-back"}
