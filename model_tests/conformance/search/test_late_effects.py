@@ -48,24 +48,35 @@ class BufferedClient(StrictClient):
         return result
 
 
+class BufferedRemovals(StrictClient):
+    """A client that sends a failed removal only with its next removal."""
+
+    unsent: tuple[str, ...] = ()
+
+    def remove_task(self, task_id: str) -> None:
+        self.unsent += (task_id,)
+        for each in self.unsent:
+            super().remove_task(each)
+        self.unsent = ()
+
+
 def check_access(path: str) -> None:
     """Make a system call that can fail before anything is written."""
     os.close(os.open(path, os.O_WRONLY))
 
 
 class BufferedAcks(StrictLogQueue):
-    """An outbox that keeps an ack for which it could not open its log, until its next item."""
+    """An outbox that keeps an ack for which it could not open its log, until its next ack."""
 
     unwritten: Event | None = None
 
     def append(self, event: Event) -> None:
         if event[0] == "ack":
-            self.unwritten = event
+            earlier, self.unwritten = self.unwritten, event
             check_access(self.log)
             self.unwritten = None
-        elif event[0] == "item" and self.unwritten:
-            ack, self.unwritten = self.unwritten, None
-            super().append(ack)
+            if earlier:
+                super().append(earlier)
         super().append(event)
 
 
@@ -124,6 +135,12 @@ def test_the_client_of_a_server_fails_too(scenario: str, effect: str) -> None:
     with RemoteStore.serving():
         assert effects(BufferedClient, scenario) == {effect}
         assert effects(StrictClient, scenario) == set()
+
+
+@needs_connection_faults
+def test_a_removal_follows_the_read_too() -> None:
+    with RemoteStore.serving():
+        assert effects(BufferedRemovals, "remove-task-and-read") == {"lost"}
 
 
 def test_an_outbox_fails_for_a_late_ack() -> None:
