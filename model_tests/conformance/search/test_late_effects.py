@@ -11,7 +11,6 @@ import pytest
 
 from lychgate_conformance import Options, Target, run
 from lychgate_conformance.report.text import as_text
-from lychgate_selftest import trial
 from lychgate_selftest.stores.log_queue import Event, StrictLogQueue
 from lychgate_selftest.stores.remote import RemoteStore, State
 from model_tests.harness.needs import needs_connection_faults, needs_injector
@@ -60,40 +59,28 @@ class BufferedRemovals(StrictClient):
         self.unsent = ()
 
 
-def check_access(path: str) -> None:
-    """Make a system call that can fail before anything is written."""
-    os.close(os.open(path, os.O_WRONLY))
-
-
 class BufferedAcks(StrictLogQueue):
     """An outbox that keeps an ack for which it could not open its log, until its next ack."""
 
+    buffered_kind = "ack"
     unwritten: Event | None = None
 
     def append(self, event: Event) -> None:
-        if event[0] == "ack":
+        kind, number, *_ = event
+        if kind == self.buffered_kind:
             earlier, self.unwritten = self.unwritten, event
-            check_access(self.log)
+            self.high = max(self.high, number)
+            os.close(os.open(self.log, os.O_WRONLY))  # This can fail before anything is written.
             self.unwritten = None
             if earlier:
                 super().append(earlier)
         super().append(event)
 
 
-class BufferedItems(StrictLogQueue):
+class BufferedItems(BufferedAcks):
     """An outbox that keeps an item in the same way."""
 
-    unwritten: Event | None = None
-
-    def append(self, event: Event) -> None:
-        if event[0] == "item":
-            earlier, self.unwritten = self.unwritten, event
-            self.high = event[1]
-            check_access(self.log)
-            self.unwritten = None
-            if earlier:
-                super().append(earlier)
-        super().append(event)
+    buffered_kind = "item"
 
 
 class WithoutList:
@@ -112,13 +99,6 @@ def effects(store: Any, scenario: str) -> set[str]:
     report = run(Target(store), Options(["error"], scenario, shrinks=False))
     assert report.exit_code == (1 if report.findings else 0), as_text(report)
     return {finding.effect for finding in report.findings}
-
-
-@pytest.mark.parametrize(
-    "name", ["failed-record-goes-out-later", "queue-failed-item-goes-out-later"]
-)
-def test_a_store_on_files_fails(name: str) -> None:
-    assert trial.problem(trial.suite_mutants()[name]) == ""
 
 
 @needs_connection_faults

@@ -28,8 +28,9 @@ FIRST_WINS = MUTANTS["first-wins"]
 _TARGETS = re.compile(r"-halfway|^damage|second-instance|byte-limits|enqueue-large")
 _TARGETED = [name for name, mutant in MUTANTS.items() if _TARGETS.search(mutant.notes["suite"])]
 _OTHERS = [name for name in MUTANTS if name not in _TARGETED]
-SAMPLE = {*switches(), *_TARGETED[::3], *_OTHERS[::10]}
-"""The quick profile tries the bugs of the chapters, and a tenth of the others.
+_LATE_EFFECTS = ("failed-record-goes-out-later", "queue-failed-item-goes-out-later")
+SAMPLE = {*switches(), *_LATE_EFFECTS, *_TARGETED[::3], *_OTHERS[::10]}
+"""The quick profile tries the bugs of the chapters, the late effects, and a tenth of the others.
 
 It tries a third of those for a second victim and for an outbox's files, as few others reach there.
 """
