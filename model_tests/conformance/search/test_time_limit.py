@@ -15,18 +15,19 @@ from lychgate_conformance.report.text import as_text
 from model_tests.conformance import job_table
 from model_tests.conformance.inner_pytest import run_pytest
 
-LIMIT_S = 2
-pytestmark = pytest.mark.timed  # The first short run must end within the limit.
+DAY_S = 24 * 60 * 60
 
 
 def cut_short(store: Any, **options: Any) -> Report:
-    """Run the suite, and use up the time as soon as its first step has ended."""
+    """Run the suite with a limit of a day, and move its clock on by a day after the first step."""
+    real_clock = time.monotonic
 
-    def wait(done: int, total: int, name: str, left_s: float) -> None:
-        if name == "calls claim":
-            time.sleep(LIMIT_S)
+    with pytest.MonkeyPatch.context() as patch:
 
-    return run(Target(store), Options(time_limit_s=LIMIT_S, **options), wait)
+        def skip_a_day(done: int, total: int, name: str, left_s: float) -> None:
+            patch.setattr(time, "monotonic", lambda: real_clock() + DAY_S)
+
+        return run(Target(store), Options(time_limit_s=DAY_S, **options), skip_a_day)
 
 
 def test_a_kind_passes_as_partial_and_one_without_a_run_is_inconclusive() -> None:
@@ -54,13 +55,16 @@ class Hangs(job_table.JobTable):
 
 
 @pytest.mark.slow
+@pytest.mark.timed  # The call must begin within the limit.
 def test_a_call_that_hangs_beyond_the_limit_is_a_finding() -> None:
-    options = Options(["calls"], "claim,remove-task", time_limit_s=LIMIT_S)
-    [finding] = run(Target(Hangs, call_limit_s=LIMIT_S), options).findings
+    limit_s = 2
+    options = Options(["calls"], "claim,remove-task", time_limit_s=limit_s)
+    [finding] = run(Target(Hangs, call_limit_s=limit_s), options).findings
     assert finding.effect is Effect.HANGS
 
 
 @pytest.mark.slow
+@pytest.mark.timed  # The first runs must end within the limit.
 def test_pytest_takes_a_time_limit(tmp_path: Path) -> None:
     limited = ["--lychgate-backend=disk", "--lychgate-time-limit=3s", "-k", "kill or pause"]
     done = run_pytest(tmp_path, *limited)
