@@ -1,5 +1,5 @@
 # Runs what takes too long for each change: all of ./run --all, Hypothesis with new seeds, and ./test
-# with only the capabilities of a plain container.
+# with only the capabilities of a plain container, and without a seccomp listener.
 # Start it by hand before a release.
 name: Weekly
 
