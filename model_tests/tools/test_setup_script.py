@@ -89,6 +89,7 @@ case "$*" in
                mkdir -p "$3/bin"; cat "$0" > "$3/bin/python"; chmod +x "$3/bin/python" ;;
   *"pip install"*) [ {offline} = 0 ] || {{ echo "ERROR: no such host" >&2; exit 1; }} ;;
   *"import lychgate_dev"*) exit "${{COPY_INSTALLED:-0}}" ;;
+  *mkstemp*) [ -z "${{NO_TMP:-}}" ] && TMPDIR=${{TMPDIR:-$HOME}} exec "{python}" "$@" ;;
   *"not timed"*) exit "${{PARALLEL:-0}}" ;;
   *"and timed"*) exit "${{TIMED:-0}}" ;;
   --work) echo working ;;
@@ -97,7 +98,7 @@ esac
 
 
 def _fake(old: int = 0, bare: int = 0, broken: int = 0, offline: int = 0) -> str:
-    return FAKE.format(old=old, bare=bare, broken=broken, offline=offline)
+    return FAKE.format(old=old, bare=bare, broken=broken, offline=offline, python=sys.executable)
 
 
 def _installs(place: Path, **variables: str) -> list[str]:
@@ -268,7 +269,7 @@ def _test(place: Path, words: list[str], **variables: str) -> tuple[int, list[st
     shutil.copy(ROOT / "test", place / "test")
     _python(place, "python3", _fake())
     env = {"PATH": str(place.parent / "bin"), "HOME": str(place.parent), **variables}
-    done = subprocess.run(["bash", str(place / "test"), *words], env=env, capture_output=True)
+    done = subprocess.run(["bash", str(place / "test"), *words], env=env)
     calls = (place.parent / "calls").read_text().splitlines()
     start = "-m pytest -rfE "
     return done.returncode, [call.removeprefix(start) for call in calls if call.startswith(start)]
@@ -303,6 +304,34 @@ def test_each_test_runs_once_and_any_failure_counts(place: Path, parallel: int, 
     code, starts = _test(place, [], PARALLEL=str(parallel), TIMED=str(timed))
     assert len(starts) == 2
     assert code == (1 if 1 in (parallel, timed) else min(parallel, timed))
+
+
+@pytest.mark.parametrize(("option", "code"), [("exec", 0), ("noexec", 3)])
+def test_no_test_starts_unless_a_temporary_file_can_be_run(
+    place: Path, capfd: pytest.CaptureFixture[str], option: str, code: int
+) -> None:
+    scratch = place / "scratch"
+    scratch.mkdir()
+    mount = ["mount", "-t", "tmpfs", "-o", option, "tmpfs", str(scratch)]
+    if subprocess.run(mount, capture_output=True).returncode:
+        pytest.skip("needs the right to mount a small file system")
+
+    try:
+        exit_code, starts = _test(place, [], TMPDIR=str(scratch))
+        assert not list(scratch.iterdir())
+    finally:
+        subprocess.run(["umount", scratch], check=True)
+
+    is_refused = option == "noexec"
+    assert (exit_code, not starts) == (code, is_refused)
+    assert (f"programs in {scratch}; set TMPDIR" in capfd.readouterr().err) == is_refused
+
+
+def test_no_test_starts_without_a_temporary_file(
+    place: Path, capfd: pytest.CaptureFixture[str]
+) -> None:
+    assert _test(place, [], NO_TMP="1") == (3, [])
+    assert capfd.readouterr().err.endswith("set TMPDIR to a writable directory\n")
 
 
 def test_helpers_show_the_values_of_a_failed_assertion() -> None:
