@@ -14,6 +14,7 @@ from lychgate_conformance.report.data import as_junit
 from lychgate_conformance.report.text import as_text
 from model_tests.conformance import job_table
 from model_tests.conformance.inner_pytest import run_pytest
+from model_tests.harness.needs import needs_injector
 
 DAY_S = 24 * 60 * 60
 
@@ -65,6 +66,7 @@ def test_a_call_that_hangs_beyond_the_limit_is_a_finding() -> None:
 
 @pytest.mark.slow
 @pytest.mark.timed  # The first runs must end within the limit.
+@needs_injector
 def test_pytest_takes_a_time_limit(tmp_path: Path) -> None:
     limited = ["--lychgate-backend=disk", "--lychgate-time-limit=3s", "-k", "kill or pause"]
     done = run_pytest(tmp_path, *limited)
