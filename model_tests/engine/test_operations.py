@@ -25,6 +25,7 @@ import pytest
 from lychgate import Disk, StorageError
 from lychgate.core.lines import seal
 from lychgate.disk.names import dead_data_name
+from model_tests.harness.mounts import mounted_tmpfs
 
 pytestmark = pytest.mark.slow
 
@@ -186,12 +187,7 @@ def test_a_full_disk(tmp_path: Path, record_property: Callable[[str, object], No
 
     See requirements D18 and F2.
     """
-    command = ["mount", "-t", "tmpfs", "-o", "size=2m", "tmpfs", str(tmp_path)]
-    mount = subprocess.run(command, capture_output=True, text=True)
-    if mount.returncode:
-        pytest.skip(f"needs the right to mount a small file system: {mount.stderr}")
-
-    try:
+    with mounted_tmpfs(tmp_path, "size=2m"):
         filler = tmp_path / "filler"
         filler.write_bytes(bytes(1_000_000))
         with Disk(tmp_path / "store") as store:
@@ -214,8 +210,6 @@ def test_a_full_disk(tmp_path: Path, record_property: Callable[[str, object], No
         lost += len(set(sorted(dead)[3:]) - left)
         measured(record_property, acknowledged=len(tasks) + len(dead), lost=lost)
         assert lost == 0
-    finally:
-        subprocess.run(["umount", str(tmp_path)], check=True)
 
 
 def test_a_hundred_thousand_dead_tasks(

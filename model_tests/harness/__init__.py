@@ -5,6 +5,7 @@ Any test may use these helpers:
     paths          names places in the checkout.
     profiles       says how many examples a test tries, and whether their seeds are fixed.
     needs          skips a test where the system lacks strace, /proc or the fault injector.
+    mounts         mounts a tmpfs, or skips a test that may not.
     programs       runs or parses a command of `lychgate` or `./dev`.
     processes      finds the processes that a command has left behind.
     languages      builds the command lines of the example adapters.

@@ -18,6 +18,7 @@ import pytest
 
 from lychgate_dev.cli import DEV
 from model_tests.engine.delivery import delivery_damage
+from model_tests.harness.mounts import mounted_tmpfs
 from model_tests.harness.paths import ROOT
 
 pytestmark = pytest.mark.slow
@@ -312,15 +313,9 @@ def test_no_test_starts_unless_a_temporary_file_can_be_run(
 ) -> None:
     scratch = place / "scratch"
     scratch.mkdir()
-    mount = ["mount", "-t", "tmpfs", "-o", option, "tmpfs", str(scratch)]
-    if subprocess.run(mount, capture_output=True).returncode:
-        pytest.skip("needs the right to mount a small file system")
-
-    try:
+    with mounted_tmpfs(scratch, option):
         exit_code, starts = _test(place, [], TMPDIR=str(scratch))
         assert not list(scratch.iterdir())
-    finally:
-        subprocess.run(["umount", scratch], check=True)
 
     is_refused = option == "noexec"
     assert (exit_code, not starts) == (code, is_refused)
