@@ -13,6 +13,8 @@ import re
 from collections.abc import Sequence
 from urllib.parse import unquote
 
+from lychgate_conformance.errors import UsageError
+
 HIDDEN = "***"
 
 _LAUNCHERS = ("run", "exec", "-m", "-jar", "-cp")
@@ -27,6 +29,10 @@ _PIECE_LENGTH_MIN = 4
 # A password may contain any character if somebody has forgotten to encode it, even "/" and "@".
 _PASSWORD_IN_URL = re.compile(r"(://[^\s:/]*:)(\S+)(?=@)")
 _PASSWORD_AS_PARAMETER = re.compile(r"(?i)(password=)('[^']*'|[^\s&]+)")
+
+# These match in a command whose words are joined by NUL. A word may itself be a line of the shell.
+_TELLING_NAME = r"(?:^|[\0 ])(?:[\w.-]*(?:pass|pwd|secret|token)[\w-]*|--auth(?!=))"
+_NAMED_PASSWORD = re.compile(rf"(?i){_TELLING_NAME}(?:[=\0]([^\0]+)| +([^\0 ]+))")
 
 
 def shown_command(command: Sequence[str]) -> list[str]:
@@ -69,6 +75,31 @@ def secrets_in(command: Sequence[str]) -> list[str]:
             secrets += [match[2] for match in _PASSWORD_IN_URL.finditer(secret)]  # It may be short.
             secrets += [secret, unquote(secret), json.dumps(secret)[1:-1]]
     return secrets
+
+
+def secrets_of_server(command: Sequence[str]) -> list[str]:
+    """Return the values in a server's command whose names tell that they are passwords.
+
+    Its other values are settings such as `--appendfsync always`, which a finding must show.
+    """
+    values = [match[1] or match[2] for match in _NAMED_PASSWORD.finditer("\0".join(command))]
+    return [value for value in values if not _is_path(value)]
+
+
+def shown_server_command(command: Sequence[str]) -> list[str]:
+    """Return the words of a server's command, with `***` for each of its secrets."""
+
+    def shown(match: re.Match[str]) -> str:
+        value = match[1] or match[2]
+        return match[0] if _is_path(value) else match[0].removesuffix(value) + HIDDEN
+
+    return _NAMED_PASSWORD.sub(shown, "\0".join(command)).split("\0")
+
+
+def refuse_hidden(command: Sequence[str]) -> None:
+    """Raise UsageError if the user has copied a command from a report, with `***` still in it."""
+    if any(part == HIDDEN for word in command for part in re.split("[= ]", word)):
+        raise UsageError(f"replace each {HIDDEN} with the argument that the report has hidden")
 
 
 def without_passwords(text: str, secrets: Sequence[str] = ()) -> str:

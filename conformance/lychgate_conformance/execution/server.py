@@ -26,6 +26,12 @@ from pathlib import Path
 
 from lychgate_conformance.errors import AdapterError, UsageError
 from lychgate_conformance.linux.scratch import memory_directory, server_tempdir
+from lychgate_conformance.passwords import (
+    refuse_hidden,
+    secrets_of_server,
+    shown_server_command,
+    without_passwords,
+)
 
 _SUPERVISOR = Path(__file__).with_name("supervisor.py")
 START_LIMIT_S = 60.0
@@ -50,15 +56,20 @@ class ServerCommand:
 
     @property
     def options(self) -> tuple[str, ...]:
-        """Return the options of `lychgate conform` that start this server."""
-        options = ["--server", shlex.join(self.words)]
+        """Return the options of `lychgate conform` that start this server, with no password."""
+        options = ["--server", shlex.join(shown_server_command(self.words))]
         if self.setup:
-            options += ["--server-setup", shlex.join(self.setup)]
+            options += ["--server-setup", shlex.join(shown_server_command(self.setup))]
         if self.user:
             options += ["--server-user", self.user]
         return tuple(options)
 
+    def shown(self, output: str) -> str:
+        """Return the output of either command without the passwords that they name."""
+        return without_passwords(output, secrets_of_server(self.words + self.setup))
+
     def __post_init__(self) -> None:
+        refuse_hidden(self.words + self.setup)
         text = " ".join(self.words)
         if "{dir}" not in text or not ("{socket}" in text or "{port}" in text):
             raise UsageError("the command of --server needs {dir}, and {socket} or {port}")
@@ -181,7 +192,9 @@ class ServerPlace:
 
     def _last_log_line(self) -> str:
         lines = (self.base / "log").read_text(errors="replace").strip().splitlines()
-        return f"; its last line of output: {lines[-1][:300]!a}" if lines else ""
+        return (
+            f"; its last line of output: {self.command.shown(lines[-1])[:300]!a}" if lines else ""
+        )
 
     def stop(self) -> str:
         """Stop the server and all that it has started. Return what went wrong, or ""."""
@@ -240,7 +253,7 @@ def _set_up(place: ServerPlace) -> None:
 
         if code:
             output.seek(0)
-            tail = output.read().decode(errors="replace").strip()[-300:]
+            tail = command.shown(output.read().decode(errors="replace")).strip()[-300:]
             raise AdapterError(
                 f"the set-up of the server ended with code {code}: {tail!a} "
                 f"(program: {command.setup[0]})"

@@ -1,13 +1,17 @@
-"""No output has a password from an adapter's command, and a finding's commands stay usable."""
+"""No output has a password from the command of an adapter or a server, and `repeat:` works."""
 
 import json
 import shlex
+from itertools import chain
 
 import pytest
 
+from lychgate_conformance.errors import UsageError
+from lychgate_conformance.execution.server import server_command
 from lychgate_conformance.passwords import secrets_in, shown_command, without_passwords
 from lychgate_tools.cli import main
 from model_tests.conformance.adapters.bad_adapter import bad_adapter
+from model_tests.harness.needs import needs_proc
 
 FORMS = [
     "{}",
@@ -113,3 +117,46 @@ def test_a_finding_is_repeated_once_the_argument_is_put_back(tmp_path, capsys):
         assert "replace each ***" in capsys.readouterr().err
         assert main(shlex.split(line.replace("***", "opensesame"))[1:]) == 1
         assert "replace each *** below" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    "form",
+    [
+        "redis-server --requirepass {} --appendonly yes",
+        "nats-server --user shop --pass={}",
+        "nats-server --auth {}",
+        "env DB_PASSWORD={} ./server",
+        "./server --api-token '{0} {0}'",
+        "sh -c 'exec redis-server --requirepass {} --appendonly yes'",
+    ],
+)
+def test_the_options_of_a_server_have_no_password(form):
+    command = form.format("opensesame") + " {dir} {port}"
+    _, server, _, setup = server_command(command, command, None).options
+
+    assert "sesame" not in server + setup
+    assert shlex.split(server)[-2:] == ["{dir}", "{port}"]
+    with pytest.raises(UsageError, match="replace each"):
+        server_command(server, None, None)
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "redis-server --port 0 --unixsocket {socket} --dir {dir} --appendfsync always",
+        "initdb -D {dir} --auth=scram-sha-256 --pwfile=/etc/passwd {port}",
+        "./server --password-file /etc/passwd {dir} {port}",
+    ],
+)
+def test_the_settings_of_a_server_are_shown(command):
+    _, shown = server_command(command, None, None).options
+    assert shlex.split(shown) == command.split()
+
+
+@needs_proc
+@pytest.mark.parametrize("option", ["--server", "--server-setup"])
+def test_the_output_of_a_server_has_no_password(option, capsys):
+    fails = """sh -c 'echo "bad option $1"; exit 3' --pass opensesame {dir} {port}"""
+    options = {"--server": "true {dir} {port}", option: fails}
+    assert main(["conform", "disk", "--scenario", "list", *chain(*options.items())]) == 3
+    assert "bad option ***" in capsys.readouterr().err
