@@ -15,6 +15,7 @@ from lychgate_conformance.contract import swarm
 from lychgate_conformance.contract.capabilities import Capabilities
 from lychgate_conformance.contract.claims import STEP_S
 from lychgate_conformance.contract.scenario import Operation, Operations, Scenario
+from lychgate_conformance.contract.values import AFTER_KEY, HOUR_MS
 
 _LENGTHS = (100, 200, 400)
 _LONG = 2500
@@ -25,7 +26,6 @@ _LIVE_BYTES_MAX = 50_000
 """With many ids or calls the records are small, because each read returns them all."""
 
 _DAY_S = 86_400
-_HOUR_MS = 3_600_000
 
 _DUE_TIMES = ("", ",publish_at=null", ",publish_at=past")
 _DEAD_TASKS = ("dead:{key}*{size}", "drop:{key}", "find:{key}", "list")
@@ -173,8 +173,6 @@ _LIMITS: tuple[dict[str, int], ...] = (
     {"max_payload_bytes": 60, "segment_bytes": 400, "max_segments": 2},
     {"max_payload_bytes": 60, "segment_bytes": 400, "max_segments": 24},
 )
-_PREFIX_BYTES = 3
-"""A payload has these bytes between its key and its padding."""
 
 
 def of_delivery_queue(capabilities: Capabilities, rng: Random) -> Scenario:
@@ -189,7 +187,7 @@ def of_delivery_queue(capabilities: Capabilities, rng: Random) -> Scenario:
 
     keys = rng.choice((["a"], _keys(26), ["noise"], ["noise", "zeros", "a"]))
     payloads = [
-        f"{key}*{max(0, size - len(key) - _PREFIX_BYTES)}" for size in sizes for key in keys
+        f"{key}*{max(0, size - len(key) - len(AFTER_KEY))}" for size in sizes for key in keys
     ]
     usual = ["put:{payload} claim {finish}", "claim {finish}"]
     if rng.random() < 1 / 2:  # Otherwise the consumers keep up, and often find nothing.
@@ -207,7 +205,7 @@ def of_delivery_queue(capabilities: Capabilities, rng: Random) -> Scenario:
         "wait*{pause} claim",
         "claim wait*{pause} {end}",  # A consumer is slow, and next it is also overtaken.
         "claim wait*{pause} claim {end}:2",
-        f"wait*{10 * _HOUR_MS}" + " claim {finish}" * 6,  # This empties a short queue.
+        f"wait*{10 * HOUR_MS}" + " claim {finish}" * 6,  # This empties a short queue.
         "items",
         "{disruption}",
     ]
@@ -218,9 +216,9 @@ def of_delivery_queue(capabilities: Capabilities, rng: Random) -> Scenario:
         "finish": rng.choice((["ack"], ["ack"], ["ack", "quarantine"])),
         "end": swarm.some(rng, ("ack", "retry", "quarantine")),
         "receipt": rng.choice(([""], ["", "", ",receipt=null"])),
-        "lease": swarm.some(rng, ("", f",lease_ms={5 * _HOUR_MS}")),
-        "delay": swarm.some(rng, (0, _HOUR_MS, 3 * _HOUR_MS)),
-        "pause": swarm.some(rng, (_HOUR_MS, 3 * _HOUR_MS // 2, 5 * _HOUR_MS // 2, 10 * _HOUR_MS)),
+        "lease": swarm.some(rng, ("", f",lease_ms={5 * HOUR_MS}")),
+        "delay": swarm.some(rng, (0, HOUR_MS, 3 * HOUR_MS)),
+        "pause": swarm.some(rng, (HOUR_MS, 3 * HOUR_MS // 2, 5 * HOUR_MS // 2, 10 * HOUR_MS)),
         "disruption": swarm.some(rng, _DISRUPTIONS),
     }
     operations = swarm.history(rng, usual, others, arguments, length)
@@ -230,8 +228,8 @@ def of_delivery_queue(capabilities: Capabilities, rng: Random) -> Scenario:
 _DISRUPTIONS = (
     "recover",
     "2/open 2/close",
-    f"rewind*{_HOUR_MS}",  # That is less than a lease, and the next one is more.
-    f"rewind*{3 * _HOUR_MS}",
+    f"rewind*{HOUR_MS}",  # That is less than a lease, and the next one is more.
+    f"rewind*{3 * HOUR_MS}",
     "retry,seq=2,receipt=null",  # These guess the number of an item.
     "retry,seq=99,receipt=null",
 )

@@ -191,10 +191,9 @@ class ServerPlace:
             return client.connect_ex(self._socket if is_unix else ("127.0.0.1", self._port)) == 0
 
     def _last_log_line(self) -> str:
-        lines = (self.base / "log").read_text(errors="replace").strip().splitlines()
-        return (
-            f"; its last line of output: {self.command.shown(lines[-1])[:300]!a}" if lines else ""
-        )
+        log = (self.base / "log").read_text(errors="replace")
+        lines = self.command.shown(log).strip().splitlines()
+        return f"; its last line of output: {lines[-1][:300]!a}" if lines else ""
 
     def stop(self) -> str:
         """Stop the server and all that it has started. Return what went wrong, or ""."""

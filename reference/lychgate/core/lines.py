@@ -19,13 +19,18 @@ CHUNK_BYTES = 256 * 1024
 TAIL_BYTES = 4096
 
 
+def header(checksum: int) -> bytes:
+    """Return what comes before a body with this CRC-32."""
+    return b"%08x:" % checksum
+
+
 def seal(body: bytes) -> bytes:
     """Return the line for a body without a newline. Raise ValueError if it would be too long."""
     assert b"\n" not in body
     size = HEADER_BYTES + len(body) + 1
     if size > LINE_BYTES_MAX:  # Readers would take it for damage.
         raise ValueError(f"the record has {size} bytes, but the limit is {LINE_BYTES_MAX}")
-    return b"%08x:%b\n" % (crc32(body), body)
+    return b"%b%b\n" % (header(crc32(body)), body)
 
 
 def body_of(line: bytes) -> bytes:
@@ -35,7 +40,7 @@ def body_of(line: bytes) -> bytes:
 
 def is_valid(line: bytes) -> bool:
     """Return True if a complete line carries the checksum of its body."""
-    return line.startswith(b"%08x:" % crc32(line[HEADER_BYTES:-1]))
+    return line.startswith(header(crc32(body_of(line))))
 
 
 def end_of_last_line(fs: Fs, fd: int, size: int) -> int:

@@ -29,6 +29,7 @@ from lychgate.core.lines import (
     chunks,
     complete_lines,
     end_of_last_line,
+    header,
     is_valid,
 )
 from lychgate.core.wal import LogFile, Replay, Wal, apply_line
@@ -157,7 +158,7 @@ def _has_right_checksum(fs: Fs, fd: int, line: range) -> bool:
     checksum = 0
     for data in _pieces(fs, fd, body):
         checksum = crc32(data, checksum)
-    return read_exactly(fs, fd, line.start, HEADER_BYTES) == b"%08x:" % checksum
+    return read_exactly(fs, fd, line.start, HEADER_BYTES) == header(checksum)
 
 
 def _pieces(fs: Fs, fd: int, offsets: range) -> Iterator[bytes]:
