@@ -70,4 +70,6 @@ def test_the_findings_in_rq_happen_without_the_suite(redis_url: str) -> None:
     assert output.splitlines() == [
         "places of the job after a kill: []",
         "places of the job after a late retry: ['queued', 'queued']",
+        "places of the job after a late failure: ['queued', 'failed']",
+        "and after the next worker's death: ['failed']",
     ]
