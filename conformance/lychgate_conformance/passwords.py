@@ -11,6 +11,7 @@ import json
 import os
 import re
 from collections.abc import Sequence
+from itertools import pairwise
 from urllib.parse import unquote
 
 from lychgate_conformance.errors import UsageError
@@ -30,9 +31,10 @@ _PIECE_LENGTH_MIN = 4
 _PASSWORD_IN_URL = re.compile(r"(://[^\s:/]*:)(\S+)(?=@)")
 _PASSWORD_AS_PARAMETER = re.compile(r"(?i)(password=)('[^']*'|[^\s&]+)")
 
-# These match in a command whose words are joined by NUL. A word may itself be a line of the shell.
-_TELLING_NAME = r"(?:^|[\0 ])(?:[\w.-]*(?:pass|pwd|secret|token)[\w-]*|--auth(?!=))"
-_NAMED_PASSWORD = re.compile(rf"(?i){_TELLING_NAME}(?:[=\0]([^\0]+)| +([^\0 ]+))")
+_WORD_OF_THE_SHELL = re.compile(r"""(?:"[^"]*"|'[^']*'|\S)+""")
+_NAME_OF_PASSWORD = re.compile(r"(?i)(?!--no-)[\w.-]*(pass(wd|word)?|pwd|secret|token|auth)")
+_METHODS_OF_INITDB = ("trust", "peer", "password", "md5", "scram-sha-256")
+"""What its option `--auth` takes. For other servers, that option has a password."""
 
 
 def shown_command(command: Sequence[str]) -> list[str]:
@@ -82,18 +84,18 @@ def secrets_of_server(command: Sequence[str]) -> list[str]:
 
     Its other values are settings such as `--appendfsync always`, which a finding must show.
     """
-    values = [match[1] or match[2] for match in _NAMED_PASSWORD.finditer("\0".join(command))]
-    return [value for value in values if not _is_path(value)]
+    words = []
+    for previous, word in pairwise(("", *command)):
+        words += _WORD_OF_THE_SHELL.findall(word) if previous == "-c" else [word]
 
-
-def shown_server_command(command: Sequence[str]) -> list[str]:
-    """Return the words of a server's command, with `***` for each of its secrets."""
-
-    def shown(match: re.Match[str]) -> str:
-        value = match[1] or match[2]
-        return match[0] if _is_path(value) else match[0].removesuffix(value) + HIDDEN
-
-    return _NAMED_PASSWORD.sub(shown, "\0".join(command)).split("\0")
+    secrets = []
+    for word, following in pairwise((*words, "")):
+        name, equals, value = word.partition("=")
+        if not equals and name.startswith("-"):
+            value = following
+        if _NAME_OF_PASSWORD.fullmatch(name) and value not in _METHODS_OF_INITDB:
+            secrets += value.strip("\"'").split()
+    return secrets
 
 
 def refuse_hidden(command: Sequence[str]) -> None:
@@ -117,7 +119,10 @@ def without_passwords(text: str, secrets: Sequence[str] = ()) -> str:
 
 
 def _has_a_piece(word: str, secrets: Sequence[str]) -> bool:
-    """Tell whether a word is a secret, or it or a run of its letters and digits is part of one."""
+    """Tell whether a word has a secret, or it or a run of its letters and digits is part of one."""
+    if any(len(secret) >= _PIECE_LENGTH_MIN and secret in word for secret in secrets):
+        return True
+
     value = word.partition("=")[2]
     unquoted = [text.strip("\"'`()[]{}<>.,:;") for text in (word, value)]
     for piece in filter(None, [*unquoted, *_PIECE.findall(word)]):

@@ -29,7 +29,6 @@ from lychgate_conformance.linux.scratch import memory_directory, server_tempdir
 from lychgate_conformance.passwords import (
     refuse_hidden,
     secrets_of_server,
-    shown_server_command,
     without_passwords,
 )
 
@@ -54,19 +53,19 @@ class ServerCommand:
     prepared: Path | None = None
     """The directory that `setup` has filled. The function `prepared` sets this field."""
 
-    @property
-    def options(self) -> tuple[str, ...]:
-        """Return the options of `lychgate conform` that start this server, with no password."""
-        options = ["--server", shlex.join(shown_server_command(self.words))]
+    def options(self, secrets: Sequence[str] = ()) -> tuple[str, ...]:
+        """Return the options of `lychgate conform` that start this server, as `shown`."""
+        options = ["--server", shlex.join(self.shown(word, secrets) for word in self.words)]
         if self.setup:
-            options += ["--server-setup", shlex.join(shown_server_command(self.setup))]
+            setup = shlex.join(self.shown(word, secrets) for word in self.setup)
+            options += ["--server-setup", setup]
         if self.user:
             options += ["--server-user", self.user]
         return tuple(options)
 
-    def shown(self, output: str) -> str:
-        """Return the output of either command without the passwords that they name."""
-        return without_passwords(output, secrets_of_server(self.words + self.setup))
+    def shown(self, text: str, secrets: Sequence[str] = ()) -> str:
+        """Return a text without the passwords that the commands name, and without `secrets`."""
+        return without_passwords(text, [*secrets, *secrets_of_server(self.words + self.setup)])
 
     def __post_init__(self) -> None:
         refuse_hidden(self.words + self.setup)

@@ -66,6 +66,13 @@ def test_a_password_that_looks_like_a_program_is_hidden(command):
     assert "hunter" not in " ".join(shown_command(command.split()))
 
 
+@pytest.mark.parametrize("password", ["hunter2", "p@s!w0r"])
+@pytest.mark.parametrize("echo", ["['mysql', '-p{}']", r"b'AUTH\r\n{}'", "app:{}@db"])
+def test_a_password_is_hidden_within_a_word(echo, password):
+    secrets = secrets_in(["./adapter", "--password", password])
+    assert password not in without_passwords(echo.format(password), secrets)
+
+
 def test_a_short_password_of_a_url_is_hidden():
     secrets = secrets_in(["./adapter", "postgres://shop:abc@db/shop"])
     assert without_passwords("wrong password abc", secrets) == "wrong password ***"
@@ -125,6 +132,10 @@ def test_a_finding_is_repeated_once_the_argument_is_put_back(tmp_path, capsys):
         "redis-server --requirepass {} --appendonly yes",
         "nats-server --user shop --pass={}",
         "nats-server --auth {}",
+        "redis-server --masterauth {}",
+        "./server --password={}",
+        "sh -c 'PGPASSWORD={} postgres --appendonly yes'",
+        """sh -c './server --requirepass "a {0} {0}" --appendonly yes'""",
         "env DB_PASSWORD={} ./server",
         "./server --api-token '{0} {0}'",
         "sh -c 'exec redis-server --requirepass {} --appendonly yes'",
@@ -132,9 +143,10 @@ def test_a_finding_is_repeated_once_the_argument_is_put_back(tmp_path, capsys):
 )
 def test_the_options_of_a_server_have_no_password(form):
     command = form.format("opensesame") + " {dir} {port}"
-    _, server, _, setup = server_command(command, command, None).options
+    _, server, _, setup = server_command(command, command, None).options()
 
     assert "sesame" not in server + setup
+    assert ("--appendonly yes" in server) == ("--appendonly yes" in form)
     assert shlex.split(server)[-2:] == ["{dir}", "{port}"]
     with pytest.raises(UsageError, match="replace each"):
         server_command(server, None, None)
@@ -145,11 +157,13 @@ def test_the_options_of_a_server_have_no_password(form):
     [
         "redis-server --port 0 --unixsocket {socket} --dir {dir} --appendfsync always",
         "initdb -D {dir} --auth=scram-sha-256 --pwfile=/etc/passwd {port}",
+        "initdb -A password -D {dir} --no-password --auth trust {port}",
+        "passenger start {dir} {port}",
         "./server --password-file /etc/passwd {dir} {port}",
     ],
 )
 def test_the_settings_of_a_server_are_shown(command):
-    _, shown = server_command(command, None, None).options
+    _, shown = server_command(command, None, None).options()
     assert shlex.split(shown) == command.split()
 
 
