@@ -85,8 +85,8 @@ def _first_in_first_out(operations: Operations, backlog_max: int) -> Iterator[Op
         elif operation.key != "oldest":
             yield operation
 
-        allowed = 0 if operation.key == "oldest" else backlog_max
-        if added - removed > allowed:
+        backlog = added - removed
+        if backlog > backlog_max or (backlog > 0 and operation.key == "oldest"):
             removed += 1
             yield Operation(operation.worker, "done", f"n{removed}")
 

@@ -25,8 +25,8 @@ from lychgate_conformance.search import budget
 from lychgate_conformance.search.finding import Cause, Event, Kind, Signature, Trigger
 from lychgate_conformance.search.focus import Focus
 from lychgate_conformance.search.history_text import events_until
-from lychgate_conformance.search.power_cuts.crashes import violation_of
 from lychgate_conformance.search.trial import Trial, explains, finding_of, new_store, try_history
+from lychgate_conformance.search.violations import violation_of
 
 
 class Phase(NamedTuple):

@@ -20,7 +20,7 @@ from lychgate_conformance.search.focus import Focus
 from lychgate_conformance.search.history_text import events_until
 from lychgate_conformance.search.options import Options
 from lychgate_conformance.search.power_cuts.cause import BadState
-from lychgate_conformance.search.power_cuts.crashes import Crashes, violation_of
+from lychgate_conformance.search.power_cuts.crashes import Crashes
 from lychgate_conformance.search.power_cuts.missing_syncs import (
     MissingSyncPattern,
     assuming,
@@ -36,6 +36,7 @@ from lychgate_conformance.search.trial import (
     new_store,
     try_history,
 )
+from lychgate_conformance.search.violations import violation_of
 
 
 def try_crashes(
