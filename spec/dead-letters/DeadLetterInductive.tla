@@ -3,9 +3,8 @@
 (* Why the guarantees of DeadLetter hold.  Inductive is true at first, every step keeps it *)
 (* true, and it implies the guarantees.  TLC checks the induction step for one caller.     *)
 (* model_tests/derived/proofs/dead_letter_proof.py has this invariant with the same names, *)
-(* and Z3 proves it for any number of workers, threads and tasks.  The proof assumes an    *)
-(* honest fsync, an atomic rename, and that each change of a WAL is one durable step.      *)
-(* Disk makes it one, unless the option fsync_frequency delays its fsyncs.                 *)
+(* and Z3 proves it for any number of workers, threads and tasks.  spec/README.md lists    *)
+(* what the proof assumes.                                                                 *)
 (*******************************************************************************************)
 EXTENDS DeadLetter
 
