@@ -84,11 +84,11 @@ def secrets_of_server(command: Sequence[str]) -> list[str]:
 
     Its other values are settings such as `--appendfsync always`, which a finding must show.
     """
-    words = []
+    words: list[str] = []
     for previous, word in pairwise(("", *command)):
         words += _WORD_OF_THE_SHELL.findall(word) if previous == "-c" else [word]
 
-    secrets = []
+    secrets: list[str] = []
     for word, following in pairwise((*words, "")):
         name, equals, value = word.partition("=")
         if not equals and name.startswith("-"):
