@@ -32,7 +32,7 @@ _PASSWORD_IN_URL = re.compile(r"(://[^\s:/]*:)(\S+)(?=@)")
 _PASSWORD_AS_PARAMETER = re.compile(r"(?i)(password=)('[^']*'|[^\s&]+)")
 
 _WORD_OF_THE_SHELL = re.compile(r"""(?:"[^"]*"|'[^']*'|\S)+""")
-_NAME_OF_PASSWORD = re.compile(r"(?i)(?!--no-)[\w.-]*(pass(wd|word)?|pwd|secret|token|auth)")
+_NAME_OF_PASSWORD = re.compile(r"(?i)[\w.-]*(pass(wd|word)?|pwd|secret|token|auth)")
 _METHODS_OF_INITDB = ("trust", "peer", "password", "md5", "scram-sha-256")
 """What its option `--auth` takes. For other servers, that option has a password."""
 
@@ -86,12 +86,13 @@ def secrets_of_server(command: Sequence[str]) -> list[str]:
     """
     words: list[str] = []
     for previous, word in pairwise(("", *command)):
-        words += _WORD_OF_THE_SHELL.findall(word) if previous == "-c" else [word]
+        is_shell_line = re.fullmatch("-[a-z]*c", previous)
+        words += _WORD_OF_THE_SHELL.findall(word) if is_shell_line else [word]
 
     secrets: list[str] = []
     for word, following in pairwise((*words, "")):
         name, equals, value = word.partition("=")
-        if not equals and name.startswith("-"):
+        if not equals and name.startswith("-") and not _OPTION.fullmatch(following):
             value = following
         if _NAME_OF_PASSWORD.fullmatch(name) and value not in _METHODS_OF_INITDB:
             secrets += value.strip("\"'").split()

@@ -53,19 +53,25 @@ class ServerCommand:
     prepared: Path | None = None
     """The directory that `setup` has filled. The function `prepared` sets this field."""
 
-    def options(self, secrets: Sequence[str] = ()) -> tuple[str, ...]:
-        """Return the options of `lychgate conform` that start this server, as `shown`."""
-        options = ["--server", shlex.join(self.shown(word, secrets) for word in self.words)]
-        if self.setup:
-            setup = shlex.join(self.shown(word, secrets) for word in self.setup)
-            options += ["--server-setup", setup]
+    @property
+    def secrets(self) -> list[str]:
+        """The passwords that the two commands name."""
+        return secrets_of_server(self.words + self.setup)
+
+    def options(self, secrets: Sequence[str]) -> tuple[str, ...]:
+        """Return the options of `lychgate conform` that start this server, without `secrets`."""
+        options = []
+        for option, command in (("--server", self.words), ("--server-setup", self.setup)):
+            if command:
+                shown = [without_passwords(word, secrets) for word in command]
+                options += [option, shlex.join(shown)]
         if self.user:
             options += ["--server-user", self.user]
         return tuple(options)
 
-    def shown(self, text: str, secrets: Sequence[str] = ()) -> str:
-        """Return a text without the passwords that the commands name, and without `secrets`."""
-        return without_passwords(text, [*secrets, *secrets_of_server(self.words + self.setup)])
+    def shown(self, text: str) -> str:
+        """Return a message about the server without its passwords."""
+        return without_passwords(text, self.secrets)
 
     def __post_init__(self) -> None:
         refuse_hidden(self.words + self.setup)
@@ -180,8 +186,8 @@ class ServerPlace:
 
     def start_error(self, problem: str) -> AdapterError:
         """Return the error for a problem that `wait_until` has reported."""
-        program = self.command.words[0]
-        return AdapterError(f"the server `{program}` did not start: {problem}")
+        message = f"the server `{self.command.words[0]}` did not start: {problem}"
+        return AdapterError(self.command.shown(message))
 
     def _listens(self) -> bool:
         is_unix = any("{socket}" in argument for argument in self.command.words)
@@ -247,14 +253,16 @@ def _set_up(place: ServerPlace) -> None:
                     os.killpg(process.pid, signal.SIGKILL)
                 process.wait()
         except (OSError, subprocess.TimeoutExpired) as error:
-            raise AdapterError(f"the set-up of the server failed: {error}") from error
+            raise AdapterError(
+                f"the set-up of the server failed: {command.shown(str(error))}"
+            ) from None
 
         if code:
             output.seek(0)
             tail = command.shown(output.read().decode(errors="replace")).strip()[-300:]
             raise AdapterError(
                 f"the set-up of the server ended with code {code}: {tail!a} "
-                f"(program: {command.setup[0]})"
+                f"(program: {command.shown(command.setup[0])})"
             )
 
 

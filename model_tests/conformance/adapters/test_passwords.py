@@ -2,6 +2,7 @@
 
 import json
 import shlex
+import sys
 from itertools import chain
 
 import pytest
@@ -126,9 +127,15 @@ def test_a_finding_is_repeated_once_the_argument_is_put_back(tmp_path, capsys):
         assert "replace each *** below" in capsys.readouterr().out
 
 
+def shown_options(command, setup):
+    server = server_command(command, setup, None)
+    return server.options(server.secrets)
+
+
 @pytest.mark.parametrize(
     "form",
     [
+        "bash -ec 'exec redis-server --requirepass {}'",
         "redis-server --requirepass {} --appendonly yes",
         "nats-server --user shop --pass={}",
         "nats-server --auth {}",
@@ -143,7 +150,7 @@ def test_a_finding_is_repeated_once_the_argument_is_put_back(tmp_path, capsys):
 )
 def test_the_options_of_a_server_have_no_password(form):
     command = form.format("opensesame") + " {dir} {port}"
-    _, server, _, setup = server_command(command, command, None).options()
+    _, server, _, setup = shown_options(command, command)
 
     assert "sesame" not in server + setup
     assert ("--appendonly yes" in server) == ("--appendonly yes" in form)
@@ -158,12 +165,13 @@ def test_the_options_of_a_server_have_no_password(form):
         "redis-server --port 0 --unixsocket {socket} --dir {dir} --appendfsync always",
         "initdb -D {dir} --auth=scram-sha-256 --pwfile=/etc/passwd {port}",
         "initdb -A password -D {dir} --no-password --auth trust {port}",
+        "mongod --auth --port {port} --dbpath {dir}",
         "passenger start {dir} {port}",
         "./server --password-file /etc/passwd {dir} {port}",
     ],
 )
 def test_the_settings_of_a_server_are_shown(command):
-    _, shown = server_command(command, None, None).options()
+    _, shown = shown_options(command, None)
     assert shlex.split(shown) == command.split()
 
 
@@ -174,3 +182,32 @@ def test_the_output_of_a_server_has_no_password(option, capsys):
     options = {"--server": "true {dir} {port}", option: fails}
     assert main(["conform", "disk", "--scenario", "list", *chain(*options.items())]) == 3
     assert "bad option ***" in capsys.readouterr().err
+
+
+@needs_proc
+@pytest.mark.parametrize(
+    ("option", "command"),
+    [
+        ("--server", "DB_PASSWORD=opensesame true {dir} {port}"),
+        ("--server-setup", "DB_PASSWORD=opensesame true"),
+        ("--server-setup", "sh -c 'exec sleep 600' --password opensesame"),
+    ],
+)
+def test_a_server_that_cannot_start_is_named_without_its_password(option, command, capsys):
+    options = {"--call-limit": "0.2", "--server": "true {dir} {port}", option: command}
+    assert main(["conform", "disk", "--scenario", "list", *chain(*options.items())]) == 3
+    error = capsys.readouterr().err
+    assert "***" in error and "sesame" not in error
+
+
+@needs_proc
+def test_an_adapter_does_not_repeat_the_password_of_its_server(tmp_path, capsys):
+    listens = "import socket, sys, time; s = socket.socket(socket.AF_UNIX); s.bind(sys.argv[1]); "
+    listens += "s.listen(); time.sleep(600)"
+    server = [sys.executable, "-c", listens, "{socket}", "{dir}", "--pass", "opensesame"]
+    adapter = bad_adapter(tmp_path, "remove_task", "said = 'no login with opensesame'; " + FAILS)
+
+    options = ["--only", "calls", "--scenario", "done:a", "--server", shlex.join(server)]
+    assert main(["conform", *options, "--", *adapter]) == 1
+    shown = capsys.readouterr().out
+    assert "no login with" in shown and "sesame" not in shown
