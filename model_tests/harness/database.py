@@ -76,7 +76,15 @@ def owners(url: str) -> dict[str, str | None]:
 
 
 def idle_connections(backend: Sql) -> list[Any]:
-    return [connection for lane in backend._pool._lanes.values() for connection in lane.idle]
+    return [call.connection for call in backend._pool._calls if call.is_idle]
+
+
+def while_in_use(backend: Sql, count: int, action: Callable[[], object]) -> None:
+    """Run an action while `count` connections of the main lane are in use."""
+    if count == 0:
+        action()
+    else:
+        backend._pool.read("test", lambda db: while_in_use(backend, count - 1, action))
 
 
 def lose_answer(backend: Sql, step: str, has_committed: bool) -> None:

@@ -4,19 +4,32 @@ The tests lie in this folder because they repeat each check on the database serv
 """
 
 import pickle
+import re
 import subprocess
 import sys
 from contextlib import closing
 
 import pytest
 
-from lychgate import Disk, Limits, NoThread, Queue, Refused, Registry, Sql, records
+from lychgate import (
+    Disk,
+    Limits,
+    NoThread,
+    Queue,
+    Refused,
+    Registry,
+    Sql,
+    StoreUnavailable,
+    records,
+)
 from lychgate.core.lines import seal
 from lychgate.core.minimal import Minimal
 from lychgate.core.nesting import NESTING_MAX
 from lychgate.sql.options import driver_of
 from lychgate.sql.schema import apply
+from lychgate.testing import ManualClock
 from lychgate.threads import OsThreads
+from model_tests.engine.queue_apps import JOB
 from model_tests.harness.database import connect_as_application as connect
 from model_tests.sql.conftest import SLOW_SERVERS
 
@@ -141,6 +154,47 @@ def test_the_limit_of_size_holds_in_a_transaction(url, monkeypatch):
             queue.options(transaction=own).enqueue(work, "x" * (RECORD_BYTES - 50_000))
 
 
+@pytest.mark.parametrize("in_transaction", [False, True])
+@pytest.mark.parametrize(
+    "database", ["sqlite_url", pytest.param("small_packets", marks=pytest.mark.slow)]
+)
+def test_a_refusal_names_the_lowest_limit(request, database, in_transaction, monkeypatch):
+    monkeypatch.setattr("lychgate.records.RECORD_BYTES_MAX", RECORD_BYTES)
+    monkeypatch.setattr("lychgate.sql.rows.RECORD_BYTES_MAX", RECORD_BYTES)
+    url = request.getfixturevalue(database)
+
+    tasks, work = declare_failing([])
+    with Queue(Sql(url), registry=tasks) as queue, closing(connect(url)) as own:
+        caller = queue.options(transaction=own) if in_transaction else queue
+        with pytest.raises(Refused) as refused:
+            caller.enqueue(work, "x" * 2 * RECORD_BYTES)
+
+        limit = re.search(r"limit is ([\d,]+)", str(refused.value))[1]
+        caller.enqueue(work, "x" * (int(limit.replace(",", "")) - 50_000))  # Its name is long.
+        own.commit()
+        assert queue.depth().waiting == 1
+
+
+def test_a_refusal_on_disk_names_the_limit_of_the_codec(tmp_path, monkeypatch):
+    monkeypatch.setattr("lychgate.records.RECORD_BYTES_MAX", RECORD_BYTES)
+    tasks, work = declare_failing([])
+    with Queue(Disk(tmp_path, codec=Pickle()), registry=tasks) as queue:
+        with pytest.raises(Refused) as refused:
+            queue.enqueue(work, "x" * RECORD_BYTES)
+
+        limit = re.search(r"limit is ([\d,]+)", str(refused.value))[1]
+        queue.enqueue(work, "x" * (int(limit.replace(",", "")) - 50_000))
+        assert queue.depth().waiting == 1
+
+
+def test_a_claimed_task_cannot_grow_beyond_a_record(make, monkeypatch):
+    monkeypatch.setattr("lychgate.sql.rows.RECORD_BYTES_MAX", RECORD_BYTES)
+    worker = make()
+    claimed = worker.add_task("small")
+    with pytest.raises(Refused, match=f"the limit is {RECORD_BYTES}"):
+        worker.add_task("x" * RECORD_BYTES, None, claimed)
+
+
 def nested(levels):
     value = []
     for level in range(levels - 1):
@@ -177,13 +231,118 @@ def test_a_backend_reads_its_deepest_value_from_a_deep_stack(backend, tmp_path):
     with closing(backend(str(tmp_path))) as store:
         with pytest.raises(ValueError, match=f"more than {NESTING_MAX} levels"):
             store.add_task([deepest])
-        with pytest.raises(ValueError, match=f"more than {NESTING_MAX} levels"):
-            store.add_dead_task("a", [deepest], KeyError(), "Send", 1)
+        if backend is Minimal:  # It cannot read the others if one of them is too deep.
+            with pytest.raises(ValueError, match=f"more than {NESTING_MAX} levels"):
+                store.add_dead_task("a", [deepest], KeyError(), "Send", 1)
 
         store.add_task(deepest, None, "a")
         store.add_dead_task("a", deepest, KeyError(), "Send", 1)
         assert from_deep_stack(store.pending_tasks) == [("a", deepest, None)]
         assert len(from_deep_stack(store.list_dead_tasks)) == 1
+
+
+def test_a_backend_refuses_a_new_task_that_is_too_deep(open_store):
+    with open_store(records.JSON) as store:
+        with pytest.raises(Refused, match=f"more than {NESTING_MAX} levels"):
+            store.add_task(nested(NESTING_MAX + 1))
+        assert store.pending_tasks() == []
+
+
+def test_a_stored_task_beyond_the_limit_keeps_its_arguments(open_store):
+    runs = []
+    tasks, _ = declare_failing(runs)
+    deep = nested(3 * NESTING_MAX)
+
+    store = open_store(records.JSON)
+    job = {**JOB, "task": EMOJI * 2000, "args": [deep]}
+    store.add_dead_task("old", job, KeyError(), "work", 1)
+    with Queue(store, registry=tasks) as queue:
+        queue.retry_dead("old")
+        assert_fails_and_is_retried(queue, store, runs, deep)
+
+
+def test_a_wide_value_that_contains_itself_is_refused_in_its_first_round(tmp_path):
+    rounds = []
+
+    class Rows(list):
+        def __iter__(self):
+            rounds.append(True)
+            return super().__iter__()
+
+    table = {"rows": Rows([{"id": 1}])}
+    table["rows"].append({"parent": table})
+    tasks, work = declare_failing([])
+    disk = Disk(tmp_path)
+    with Queue(disk, registry=tasks) as queue:
+        for add in disk.add_task, lambda value: queue.enqueue(work, value):
+            with pytest.raises(Refused, match="contains itself"):
+                add(table)
+    assert len(rounds) == 2
+
+
+class ShortOfMemory(records.JsonCodec):
+    """Fails the next few times that it encodes a value."""
+
+    failures = 0
+
+    def dumps(self, value):
+        if self.failures:
+            self.failures -= 1
+            raise MemoryError
+        return super().dumps(value)
+
+
+@pytest.mark.parametrize("max_retries", [0, 1])
+def test_a_shortage_of_memory_changes_no_outcome(open_store, max_retries, monkeypatch):
+    monkeypatch.setattr("lychgate.queue.worker.ERROR_PAUSE_S", 0.001)
+    tasks, codec, runs = Registry(), ShortOfMemory(), []
+
+    @tasks.task(name="upload", max_retries=max_retries, retry_in={KeyError: 0})
+    def upload(data):
+        runs.append(data)
+        codec.failures = 6
+        raise KeyError
+
+    store = open_store(codec)
+    with Queue(store, Limits(concurrency=1), registry=tasks) as queue:
+        queue.enqueue(upload, "data")
+        queue.run(until_idle=True)
+        [dead] = store.list_dead_tasks()
+    assert runs == ["data"] * (1 + max_retries)
+    assert (dead.context["args"], dead.error_class) == (["data"], "KeyError")
+
+
+@pytest.mark.parametrize("shortage_begins", ["before the claim", "during the run"])
+def test_a_task_that_never_fits_stops_one_worker_at_most(open_store, shortage_begins, monkeypatch):
+    """The worker that stops leaves the task whole. The next one gives it up."""
+    monkeypatch.setattr("lychgate.queue.worker.ERROR_PAUSE_S", 0.001)
+    tasks, clock, is_short, stops = Registry(), ManualClock(), [], 0
+
+    class NeverFits(records.JsonCodec):
+        def dumps(self, value):
+            if is_short and "args" in value:
+                clock.move(10)
+                raise MemoryError
+            return super().dumps(value)
+
+    upload = tasks.task(name="upload")(lambda data: is_short.append(True) or 1 / 0)
+    with Queue(open_store(NeverFits()), registry=tasks) as queue:
+        queue.enqueue(upload, "data")
+    if shortage_begins == "before the claim":
+        is_short.append(True)
+
+    for _ in range(2):
+        store = open_store(NeverFits())
+        with Queue(store, Limits(concurrency=1), registry=tasks, clock=clock) as queue:
+            try:
+                queue.run(until_idle=True)
+            except StoreUnavailable as error:
+                assert "too little memory" in str(error) and store.list_dead_tasks() == []
+                stops += 1
+            waiting, dead = queue.depth().waiting, store.list_dead_tasks()
+
+    assert (waiting, len(dead)) == (0, 1)
+    assert stops == (0 if shortage_begins == "before the claim" and isinstance(store, Disk) else 1)
 
 
 def test_no_stored_task_beyond_the_limit_ends_the_worker(tmp_path):

@@ -82,6 +82,7 @@ def test_postgres_gets_no_plain_password(apply_with_libpq, cut):
         done = apply_with_libpq(f"postgresql://shop@{host}:{port}/shop")
     assert PASSWORD.encode() not in b"".join(received)
     assert done.returncode == 3 and "sslmode=require" in done.stderr
+    assert "require_auth=password" in done.stderr, "a local pooler may have neither TLS nor SCRAM"
 
 
 @pytest.mark.parametrize("source", ["url", "environment", "service"])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import random
 import secrets
@@ -9,6 +10,7 @@ import shutil
 import socket
 import ssl
 import subprocess
+from pathlib import Path
 from urllib.parse import quote
 
 import pytest
@@ -62,6 +64,8 @@ def test_a_connection_goes_where_its_url_says(file, place, lines, address):
         ("[Client-Server]\n  user=me\n    loose_password = 'a#b\\sc'\nno-auto-rehash", b"a#b c"),
         ("\ufeff[client-mariadb]\r\npassword=пароль\r\n", "пароль".encode()),
         (b"[client]\npassword=\xe4\n", b"\xe4"),
+        ("# ours\r[client]\rpassword=old Mac\r", b"old Mac"),
+        ("[mysqld]\npassword: a\n[client]\nloose-what ever\nnew.option=1\npassword=b", b"b"),
         ("[client]\npassword=old\nskip-password\n", b""),
     ],
 )
@@ -93,12 +97,49 @@ def test_included_files(file, tmp_path):
     assert client_options(file) == {"user": "b.cnf", "password": "p"}
 
 
-def test_a_pipe_serves_every_connection(tmp_path):
+@pytest.mark.parametrize("line", ["!include ~/a.cnf", "!include ~/gone/../a.cnf", "!includedir ~"])
+def test_an_include_is_found_where_mariadb_finds_it(file, tmp_path, monkeypatch, line):
+    home = tmp_path / "home"
+    home.mkdir()
+    monkeypatch.setenv("HOME", str(home))
+    (home / "a.cnf").touch(0o600)
+    (home / "a.cnf").write_text("[client]\nuser=included\n")
+    assert arguments(file, f"{line}\n")["user"] == b"included"
+
+
+@pytest.mark.parametrize("method", ["read_bytes", "iterdir"])
+def test_a_forbidden_include_is_skipped_but_a_failing_one_is_not(file, monkeypatch, method):
+    """The errors are injected, because root may read everything."""
+    more = file.with_name("more")
+    more.mkdir()
+    (more / "server.cnf").touch(0o600)
+    file.write_text(f"!includedir {more}\n[client]\nuser=app\n")
+    original = getattr(Path, method)
+
+    def fail(path):
+        if path.is_relative_to(more):
+            raise OSError(number, os.strerror(number))
+        return original(path)
+
+    monkeypatch.setattr(Path, method, fail)
+    number = errno.EACCES
+    assert client_options(file) == {"user": "app"}
+    with pytest.raises(ConfigError, match="cannot be read"):
+        client_options(more / "server.cnf" if method == "read_bytes" else more)
+
+    number = errno.EMFILE
+    with pytest.raises(ConfigError, match="cannot be read"):
+        client_options(file)
+
+
+@pytest.mark.parametrize("name", ["pipe", "my.cnf"])
+def test_a_pipe_serves_every_connection(tmp_path, file, name):
+    file.write_text(f"!include {tmp_path}/pipe\n")
     reader, writer = os.pipe()
     os.write(writer, b"[client]\npassword=piped\n")
     os.close(writer)
     (tmp_path / "pipe").symlink_to(f"/dev/fd/{reader}")
-    found = [client_options(tmp_path / "pipe") for _ in range(2)]
+    found = [client_options(tmp_path / name) for _ in range(2)]
     os.close(reader)
     assert found == [{"password": "piped"}] * 2
 
@@ -109,6 +150,10 @@ def test_a_pipe_serves_every_connection(tmp_path):
         (b"password=secret", "line 1: this option is in no group"),
         (b"[client\npassword=secret", "lacks its ]"),
         (b"[client]\nuser", "line 2: user has no value"),
+        (b"[client]\npassword: secret", "line 2: write NAME=VALUE"),
+        (b"[mysql]\nssl-password secret=", "line 2: write NAME=VALUE"),
+        (b"[client]\n--password=secret", "line 2: write NAME=VALUE"),
+        ("[client]\npassword\xa0=\xa0secret".encode(), "no-break space"),
         (b"[client]\np=secret", "ambiguous"),
         (b"[client]\nport=secret", "must be a number"),
         (b"[client]\nprotocol=pipe", "tcp or socket"),

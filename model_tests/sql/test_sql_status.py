@@ -69,6 +69,16 @@ def test_a_reader_is_told_that_the_sequence_is_not_checked(postgres, capsys):
     assert found["problems"] == [] and "not checked" in found["notes"][0]
 
 
+def test_a_session_that_cannot_write_draws_no_number(postgres, capsys):
+    """Every session of a standby is read-only in the same way."""
+    owner = with_tables(postgres)
+    add_dead(owner, 1)
+    url = as_role(owner, "SELECT, INSERT, UPDATE, DELETE")
+    do(url, "ALTER ROLE CURRENT_USER SET default_transaction_read_only = on")
+    found = report(f"{url}&target_session_attrs=any", capsys)
+    assert found["problems"] == [] and "not checked" in found["notes"][0]
+
+
 def test_dead_tasks_keep_their_order_when_the_sequence_is_behind(postgres):
     """The sequence gives two free numbers that are too low, and then numbers that are taken."""
     owner = with_tables(postgres)

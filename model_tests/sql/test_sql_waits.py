@@ -79,7 +79,7 @@ def test_puts_that_wait_for_a_key_hold_up_nothing_else(
         with closing(connect_as_application(server_url)) as application:
             store.put_within(application, NewTask("first", 1, key="key"))
             puts = [background.submit(store.put, [NewTask(it, 1, key="key")]) for it in "abc"]
-            until(lambda: backend._pool._lanes[Lane.KEYS].waiters)
+            until(lambda: sum(call.lane is Lane.KEYS for call in backend._pool._calls) == 3)
             time.sleep(0.2)  # This lets the other two puts reach the lock.
             store.put([NewTask("plain", 1)])
             store.heartbeat("worker")

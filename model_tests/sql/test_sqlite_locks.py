@@ -21,26 +21,10 @@ from lychgate.sql.options import driver_of
 from lychgate.sql.schema import apply
 from lychgate.sql.sqlite_log import Log, Progress
 from model_tests.harness.database import ask
+from model_tests.sql.sqlite_programs import PRELUDE, count_tasks, files_beside, in_another_process
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has these locks")
 
-KEEPS_LOG_AFTER_FORK = sqlite3.sqlite_version_info >= (3, 51)
-"""A recent SQLite takes our lock on the index for another user, and a fork makes that lock stay."""
-
-_PRELUDE = """
-import os, sqlite3, subprocess, sys, lychgate
-path = sys.argv[1]
-url = f"sqlite:///{path}"
-
-def connect():
-    connection = sqlite3.connect(path)
-    connection.execute("SELECT * FROM sqlite_schema").fetchall()
-    return connection
-
-def add_and_die(task):
-    program = f"import os, lychgate; lychgate.Sql({url!r}).add_task({task}); os._exit(0)"
-    subprocess.run([sys.executable, "-c", program], check=True)
-"""
 _ADD_AND_DIE = "lychgate.Sql(url).add_task(0)\nos._exit(0)"
 _TRY_TO_WRITE = """
 try:
@@ -66,23 +50,9 @@ def application(path: Path) -> Iterator[sqlite3.Connection]:
         yield connection
 
 
-def in_another_process(path: Path | str, program: str) -> str:
-    command = [sys.executable, "-c", _PRELUDE + program, str(path)]
-    return subprocess.check_output(command, text=True).strip()
-
-
 def read_as_plain_files(path: Path) -> None:
     for file in path.parent.glob(f"{path.name}*"):
         file.read_bytes()
-
-
-def count_tasks(path: Path | str) -> int:
-    """Count in a new process, which shares none of SQLite's memory with the test."""
-    return int(in_another_process(path, "print(lychgate.Sql(url).depth().waiting)"))
-
-
-def files_beside(path: Path) -> list[str]:
-    return sorted(file.name for file in path.parent.iterdir())
 
 
 def test_a_process_reads_the_files_and_closes_last(sqlite_url: str, path: Path) -> None:
@@ -230,33 +200,6 @@ own.close()
     assert count_tasks(path) == 2
 
 
-@pytest.mark.parametrize("adds_before_fork", [True, False])
-@pytest.mark.parametrize("is_writing", [True, False])
-def test_our_close_empties_the_log_that_an_idle_child_keeps(
-    path: Path, adds_before_fork: bool, is_writing: bool
-) -> None:
-    """It does not while somebody writes, because it could then meet the WAL-reset bug."""
-    program = f"""
-import multiprocessing, lychgate.sql.sqlite
-lychgate.sql.sqlite.BUSY_MS = 10**9  # A close that waits for the writer would hang.
-own, backend = connect(), lychgate.Sql(url)
-if {adds_before_fork}:
-    backend.add_task(0)
-with multiprocessing.get_context("fork").Pool(1) as pool:
-    pool.apply(int)  # The child has now taken over its locks.
-    if not {adds_before_fork}:
-        backend.add_task(0)
-    if {is_writing}:
-        own.execute("BEGIN IMMEDIATE")
-    backend.close()
-    own.close()
-    subprocess.run(["cp", path, path + ".copy"], check=True)
-"""
-    in_another_process(path, program)
-    assert count_tasks(f"{path}.copy") == (0 if is_writing else 1)
-    assert count_tasks(path) == 1
-
-
 @pytest.mark.parametrize("growth", [1, 100_000])
 def test_a_connection_whose_log_is_already_gone(
     sqlite_url: str, path: Path, application: sqlite3.Connection, growth: int
@@ -334,10 +277,7 @@ os.write(wake, b".")
 os.wait()
 """
     in_another_process(path, program)
-    if not KEEPS_LOG_AFTER_FORK:
-        assert files_beside(path) == ["tasks.db"], (
-            "the child was the last user, so it has tidied up"
-        )
+    assert files_beside(path) == ["tasks.db"], "the child was the last user, so it has tidied up"
     assert count_tasks(path) == 1
 
 
@@ -347,7 +287,7 @@ def test_the_parent_closes_before_the_child_runs(path: Path) -> None:
 import os
 wait, wake = os.pipe()
 os.register_at_fork(after_in_child=lambda: os.read(wait, 1))
-{_PRELUDE}
+{PRELUDE}
 own = connect()
 if os.fork() == 0:
     lychgate.Sql(url).add_task(0)
@@ -476,7 +416,7 @@ def test_a_handler_of_the_exit_enqueues_and_closes(path: Path) -> None:
     program = f"""
 import atexit
 atexit.register(lambda: (backend.add_task(1), backend.depth(), backend.close()))
-{_PRELUDE}
+{PRELUDE}
 backend = lychgate.Sql(url)
 backend.add_task(0)
 """

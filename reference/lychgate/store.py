@@ -57,6 +57,7 @@ class Claim:
     value: object  # This is `Undecodable` if the store's codec cannot read it.
     was_interrupted: bool  # An earlier claim was interrupted, and no outcome was stored since.
     may_kill_decoder: bool = False  # That has happened so often that the value was not decoded.
+    is_unrecorded: bool = False  # It could not be stored, so no interruption will be noticed.
 
 
 @dataclass(frozen=True, slots=True)

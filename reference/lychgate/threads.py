@@ -9,6 +9,7 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Callable
+from operator import attrgetter
 from typing import Any, Protocol
 
 
@@ -59,6 +60,21 @@ class Threads(Locks, Protocol):
         """Let the calling thread wait."""
 
 
+class _OsCondition(threading.Condition):
+    """A condition variable whose lock survives an interrupt such as Ctrl-C."""
+
+    # The inherited methods are written in Python, so an interrupt in them would leave it locked.
+    __enter__ = property(attrgetter("_lock.__enter__"))
+    __exit__ = property(attrgetter("_lock.__exit__"))
+
+    def wait(self, timeout: float | None = None) -> bool:
+        try:
+            return super().wait(timeout)
+        finally:
+            if not self._is_owned():  # type: ignore[attr-defined]
+                self.acquire()  # The interrupt came just as `wait` had freed the lock.
+
+
 class OsThreads:
     """Uses the threads of the operating system."""
 
@@ -69,7 +85,7 @@ class OsThreads:
         return threading.get_ident()
 
     def condition(self) -> Condition:
-        return threading.Condition()
+        return _OsCondition()
 
     def start(self, function: Callable[[], None], name: str) -> None:
         threading.Thread(target=function, name=f"lychgate-{name}", daemon=True).start()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import inspect
 import signal
 import sys
 import threading
@@ -356,47 +357,35 @@ def test_an_exit_of_a_child_fails_only_its_own_run(start, cause):
     assert [job["attempts"] for _, job, _ in memory.pending_tasks()] == [0] * (2 - len(dead))
 
 
-CALLS = {
-    "enqueue": lambda queue, task: queue.enqueue(task),
-    "options": lambda queue, task: queue.options(delay=0).enqueue(task),
-    "many": lambda queue, task: queue.enqueue_many([TaskCall(task)]),
-}
+def test_a_framework_recognises_the_methods_as_async():
+    queue = aio.Queue(Memory())
+    enqueues = [queue.enqueue, queue.options(delay=1).enqueue, queue.enqueue_many]
+    for method in *enqueues, queue.retry_dead, queue.retry_all_dead:
+        assert inspect.iscoroutinefunction(method)
 
 
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
-@pytest.mark.parametrize("call", CALLS)
-@pytest.mark.parametrize("use", ["drop", "return in a list", "run", "return", "send", "keep"])
-def test_a_plain_function_fails_only_if_it_forgets_its_enqueue(call, use):
-    tasks, memory, ran, kept = Registry(), Memory(), [], []
+@pytest.mark.parametrize("use", ["run", "return", "send", "drop and run"])
+def test_a_plain_function_may_enqueue(use):
+    tasks, memory, ran = Registry(), Memory(), []
     second = tasks.task(name="second")(lambda: ran.append(True))
 
     async def main():
         loop = asyncio.get_running_loop()
         uses = {
-            "drop": lambda coroutine: None,
-            "return in a list": lambda coroutine: [coroutine],
             "run": asyncio.run,
             "return": lambda coroutine: coroutine,
             "send": lambda coroutine: asyncio.run_coroutine_threadsafe(coroutine, loop).result(),
-            "keep": kept.append,
+            "drop and run": lambda coroutine: asyncio.run(queue.enqueue(second)),
         }
-
-        @tasks.task(name="first", max_retries=0)
-        def first():
-            return uses[use](CALLS[call](queue, second))
+        first = tasks.task(name="first", max_retries=0)(lambda: uses[use](queue.enqueue(second)))
 
         async with aio.Queue(memory, registry=tasks) as queue:
             await queue.enqueue(first)
             await queue.run(until_idle=True)
 
     asyncio.run(main())
-    for coroutine in kept:
-        coroutine.close()
-
-    is_forgotten = use in ("drop", "return in a list")
-    messages = [dead.error_message for dead in memory.list_dead_tasks()]
-    assert ["without awaiting" in message for message in messages] == [True] * is_forgotten
-    assert len(ran) == (0 if is_forgotten or use == "keep" else 1)
+    assert (ran, memory.list_dead_tasks()) == ([True], [])
 
 
 def test_a_mock_of_the_queue_can_be_awaited():

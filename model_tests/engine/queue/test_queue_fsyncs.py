@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import shutil
+import threading
 from contextlib import closing
 
 import pytest
@@ -16,7 +17,7 @@ from lychgate.store import Done, GiveBack, NewTask, Retry, Slot
 from lychgate.testing import ManualClock
 from lychgate.threads import OsThreads
 from model_tests.engine.faults import Fault, FaultyFs
-from model_tests.engine.queue_apps import START
+from model_tests.engine.queue_apps import PATIENCE_S, START
 
 SLOT, OTHER_SLOT = Slot("worker", 0), Slot("worker", 1)
 
@@ -118,3 +119,71 @@ def test_a_next_task_without_room_does_not_hold_up_the_outcome(tmp_path, store):
         with pytest.raises(StorageError):
             store.finish_and_claim(first, Done())
     assert after_a_kill(tmp_path) == {"b": False, "c": False}
+
+
+def test_an_outcome_does_not_wait_for_the_adoption_of_another_thread(tmp_path):
+    is_adopting, is_removed = threading.Event(), threading.Event()
+
+    class SlowToAdopt(Disk):
+        def adopt_tasks(self):
+            if first is not None and not is_adopting.is_set():
+                is_adopting.set()
+                waits.append(is_removed.wait(PATIENCE_S))
+            return super().adopt_tasks()
+
+        change_tasks = Disk.change_tasks  # The queue may use it despite our `remove_task`.
+
+        def remove_task(self, task_id):
+            super().remove_task(task_id)
+            is_removed.set()
+
+    first, waits = None, []
+    disk = SlowToAdopt(tmp_path)
+    with closing(BackendStore(disk, ManualClock(START), NoThreads(), Stats())) as store:
+        store.put([NewTask("a", {})])
+        first = store.claim(SLOT)
+        adopter = threading.Thread(target=store.claim, args=[OTHER_SLOT])
+        adopter.start()
+        assert is_adopting.wait(PATIENCE_S)
+        assert store.finish_and_claim(first, Done()) == (True, None)
+        adopter.join()
+    assert waits == [True]
+
+
+def subclassed(path, name, calls):
+    def watched(self, *args, **kwargs):
+        calls.append(args)
+        return getattr(Disk, name)(self, *args, **kwargs)
+
+    return type("Watching", (Disk,), {name: watched})(path)
+
+
+def patched(path, name, calls):
+    disk = Disk(path)
+    method = getattr(disk, name)
+    setattr(disk, name, lambda *args, **kwargs: calls.append(args) or method(*args, **kwargs))
+    return disk
+
+
+def wrapped(path, name, calls):
+    """Return a wrapper that has one method of its own, and copies of all others."""
+    inner = patched(path, name, calls)
+    wrapper = type("Wrapper", (), {name: staticmethod(getattr(inner, name))})()
+    for other in dir(Disk):
+        if other != name and not other.startswith("_"):
+            setattr(wrapper, other, getattr(inner, other))
+    return wrapper
+
+
+@pytest.mark.parametrize("watch", [subclassed, patched, wrapped])
+@pytest.mark.parametrize(("name", "count"), [("add_task", 10), ("remove_task", 5)])
+def test_the_queue_calls_a_method_that_the_program_has_replaced(tmp_path, watch, name, count):
+    tasks, calls = Registry(), []
+    work = tasks.task(name="work")(lambda: None)
+
+    backend = watch(tmp_path, name, calls)
+    with Queue(backend, Limits(concurrency=1), registry=tasks, clock=ManualClock(START)) as queue:
+        for _ in range(5):
+            queue.enqueue(work)
+        queue.run(until_idle=True)
+    assert len(calls) == count

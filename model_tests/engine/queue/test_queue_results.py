@@ -3,11 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+import gc
+import threading
+from collections import OrderedDict, deque
 from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager, suppress
 from functools import wraps
+from types import SimpleNamespace
 from typing import Any
+from uuid import UUID
 
 import pytest
 
@@ -309,6 +314,67 @@ def test_a_body_behind_a_mere_awaitable_runs_or_fails(decorate, is_async):
     dead = dead_tasks(wraps(work)(decorate(hidden)), is_async)
     made[0].close()
     assert (len(ran), len(dead)) == ((1, 0) if is_async else (0, 1))
+
+
+class KeepsItsArgument(OnlyAwaitable):
+    def __init__(self, argument: object, work: Any) -> None:
+        vars(self)["argument"] = argument
+        self.helpers = [SimpleNamespace(calls=[]) for _ in range(3)]
+        self.log, self.clock, self.limit = (SimpleNamespace(calls=[]) for _ in range(3))
+        super().__init__(work)
+
+
+ROWS = {
+    "texts": lambda count: [str(number) for number in range(count)],
+    "objects": lambda count: [UUID(int=number) for number in range(count)],
+    "dictionaries": lambda count: {str(number): {"tags": [[]]} for number in range(count)},
+    "table": lambda count: [[[] for _ in range(count)] for _ in range(count)],
+}
+
+
+@pytest.mark.parametrize("rows", ROWS)
+@pytest.mark.parametrize("count", [3, 10, 23, 42, 60, 100, 101, 200])
+def test_no_argument_hides_the_body_of_a_task(rows, count):
+    ran, argument = [], ROWS[rows](count)
+
+    async def work():
+        ran.append(True)
+
+    @wraps(work)
+    def hidden():
+        result = work()
+        for _ in range(4):
+            result = KeepsItsArgument(argument, result)
+        return result
+
+    assert (dead_tasks(hidden, is_async=True), ran) == ([], [True])
+
+
+@pytest.mark.parametrize("keep", [native, lambda job: [job], lambda job: {"job": job}])
+def test_the_handle_of_a_background_job_may_hold_the_body(keep):
+    handle = wraps(generator)(lambda: KeepsItsArgument(keep(Future()), generator()))
+    assert dead_tasks(handle, is_async=False) == []
+
+
+def test_the_thread_of_a_tracer_makes_no_task_a_background_job():
+    ran, tracer = [], SimpleNamespace(exporter=threading.current_thread(), flushed=Future())
+
+    async def work():
+        ran.append(True)
+
+    traced = wraps(work)(lambda: KeepsItsArgument(tracer, work()))
+    assert (dead_tasks(traced, is_async=True), ran) == ([], [True])
+
+
+@pytest.mark.parametrize("kind", [list, tuple, set, deque, dict.fromkeys, OrderedDict.fromkeys])
+@pytest.mark.parametrize("wrap", [native, OnlyAwaitable])
+def test_a_large_result_is_not_walked(kind, wrap, monkeypatch):
+    cache, opened = kind(range(101)), []
+    referents = gc.get_referents
+    monkeypatch.setattr(gc, "get_referents", lambda held: opened.append(held) or referents(held))
+
+    assert dead_tasks(lambda: wrap(cache), is_async=False) == []
+    assert not any(held is cache for held in opened)
 
 
 def test_a_body_that_a_decorator_has_sent_to_the_background_is_not_awaited():

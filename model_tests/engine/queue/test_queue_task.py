@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 
 from lychgate.errors import ConfigError, Refused
 from lychgate.queue.errors import Unloadable
-from lychgate.queue.job import Job, copied, from_json, to_json
+from lychgate.queue.job import Job, from_json, to_json, with_own_arguments
 from lychgate.queue.policy import Limits
 from lychgate.queue.task import Registry, Task, current, registry, task
 
@@ -29,6 +29,12 @@ VALUES = st.recursive(
     ),
     max_leaves=8,
 )
+
+
+def copied(value: object) -> object:
+    return with_own_arguments(Job("copy", [value], {}, 0.0)).args[0]
+
+
 JOBS = st.builds(
     Job,
     task=TEXT,
@@ -40,7 +46,7 @@ JOBS = st.builds(
     alone=st.booleans(),
     key=st.none() | TEXT,
     retry_of=st.none() | TEXT,
-    zones=st.just(()) | st.just((["Asia/Tokyo", "args", 0],)),
+    zones=st.just(()) | st.just([["Asia/Tokyo", "args", 0]]),
 )
 ANYTHING = VALUES | st.dictionaries(st.sampled_from(Job._fields), VALUES)
 

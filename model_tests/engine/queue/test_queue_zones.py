@@ -12,10 +12,15 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from lychgate import Disk, Queue
+from lychgate import Disk, Limits, Queue
+from lychgate.clock import SystemClock
 from lychgate.queue import zones
-from lychgate.queue.job import Job, for_one_run, from_json, to_json
+from lychgate.queue.job import Job, to_json, with_own_arguments
+from lychgate.queue.runner import Run, Runner
 from lychgate.queue.task import Registry
+from lychgate.stats import Stats
+from lychgate.store import Claim, Slot
+from lychgate.testing import Memory
 from lychgate.values import dumps, loads
 
 BERLIN = ZoneInfo("Europe/Berlin")
@@ -23,11 +28,22 @@ MORNING = datetime(2027, 3, 27, 9, tzinfo=BERLIN)
 
 
 def stored(*args: object, **kwargs: object) -> Any:
-    return loads(dumps(to_json(Job("plan", args, kwargs, 0.0))))
+    return loads(dumps(to_json(with_own_arguments(Job("plan", args, kwargs, 0.0)))))
 
 
-def arguments_of(value: object) -> list[object]:
-    return list(for_one_run(from_json(value)).args)
+def run_with(value: object) -> Any:
+    """Run a stored job, and return the positional and the keyword arguments that its task gets."""
+    tasks, got = Registry(), []
+    tasks.task(name="plan")(lambda *args, **kwargs: got.append((list(args), kwargs)))
+
+    runner = Runner(tasks, Limits(), None, SystemClock(), Stats())
+    run = runner.load(Claim(Slot("worker", 0), "a", 1, value, was_interrupted=False))
+    assert isinstance(run, Run) and runner.call(run, print, print) is None
+    return got[0]
+
+
+def arguments_of(value: object) -> Any:
+    return run_with(value)[0]
 
 
 @contextmanager
@@ -60,8 +76,7 @@ def host_without_zones() -> Iterator[None]:
     ids=str,
 )
 def test_a_time_comes_back_as_it_was(value: object) -> None:
-    job = for_one_run(from_json(stored(value, start=value)))
-    assert repr((job.args, job.kwargs)) == repr(([value], {"start": value}))
+    assert repr(run_with(stored(value, start=value))) == repr(([value], {"start": value}))
 
 
 def test_a_worker_that_ignores_the_names_gets_the_same_moment() -> None:
@@ -74,6 +89,15 @@ def test_other_rules_for_a_zone_keep_the_moment() -> None:
     value = stored(MORNING)
     value["args"] = [MORNING.astimezone(UTC)]
     assert repr(arguments_of(value)) == repr([MORNING])
+
+
+def test_a_codec_may_have_its_own_class_of_times():
+    class Timestamp(datetime):
+        combine = None  # That of pandas takes no zone.
+
+    decoded = Timestamp.fromisoformat(MORNING.isoformat())
+    [start] = arguments_of({**stored(MORNING), "args": [decoded]})
+    assert (type(start), start, start.tzinfo) == (Timestamp, MORNING, BERLIN)
 
 
 class OwnZone(ZoneInfo):
@@ -111,7 +135,7 @@ def test_what_another_codec_makes_of_a_time_stays(
 )
 def test_a_wrong_entry_stops_no_task(entry: object, caplog: pytest.LogCaptureFixture) -> None:
     assert arguments_of({**stored(MORNING), "zones": [entry]}) == [MORNING]
-    assert "without the time zone" in caplog.text
+    assert "without its zone" in caplog.text
 
 
 def test_a_host_without_the_zone_runs_the_task_and_keeps_the_name(
@@ -137,3 +161,16 @@ def test_a_host_without_the_zone_runs_the_task_and_keeps_the_name(
     assert seen == [MORNING] * 4
     assert [start.tzinfo for start in seen] == [fixed, fixed, BERLIN, BERLIN]
     assert "Europe/Berlin" in caplog.text
+
+
+def test_a_function_gets_one_warning_of_each_missing_zone(caplog: pytest.LogCaptureFixture) -> None:
+    tasks = Registry()
+    plan = tasks.task(name="plan")(lambda times: None)
+    with Queue(Memory(), registry=tasks) as queue:
+        for _ in range(5):
+            queue.enqueue(plan, [MORNING, time(9, tzinfo=ZoneInfo("Asia/Tokyo"))] * 20)
+        with host_without_zones():
+            queue.run(until_idle=True)
+
+    lacked = sorted(text.partition("this host lacks ")[2] for text in caplog.messages)
+    assert lacked == ["Asia/Tokyo; install tzdata.", "Europe/Berlin; install tzdata."]

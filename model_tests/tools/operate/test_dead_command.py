@@ -7,6 +7,7 @@ import json
 import os
 import subprocess
 import sys
+import threading
 from collections.abc import Callable
 from datetime import date
 from importlib import import_module
@@ -19,6 +20,7 @@ from lychgate import Disk, Queue, Registry, Sql, Undecodable, configure
 from lychgate.core import lock as core_lock
 from lychgate_tools.cli import main
 from lychgate_tools.ui.errors import ExitCode
+from model_tests.engine.queue_apps import PATIENCE_S
 from model_tests.tools.operate import dead_stores
 from model_tests.tools.operate.dead_stores import add_dead, backend, dead_ids, job, make
 
@@ -67,6 +69,19 @@ def test_show_prints_the_traceback(target: str, capsys: pytest.CaptureFixture[st
     assert "in test_show_prints_the_traceback\n" in shown and '["address"]' in shown
     assert main(["dead", "show", target, "a", "--json"]) == ExitCode.OK
     assert '["address"]' in json.loads(capsys.readouterr().out)["traceback"]
+
+
+def test_a_slow_retry_does_not_advise_to_run_a_worker(tmp_path, run, monkeypatch, caplog):
+    target, has_ticked = make("disk", tmp_path), threading.Event()
+    add_dead(target, "a")
+
+    # The queue decides on its warning just before it calls `tick`.
+    monkeypatch.setattr("lychgate.queue.backend_store.WARN_AFTER_S", 0.0)
+    monkeypatch.setattr(Disk, "tick", lambda self, now: has_ticked.set())
+    monkeypatch.setattr(Disk, "sync", lambda self: has_ticked.wait(PATIENCE_S))
+
+    code, _ = run("retry", target, "--all")
+    assert (code, has_ticked.is_set(), caplog.messages) == (ExitCode.OK, True, [])
 
 
 def test_a_lock_that_stays_taken(

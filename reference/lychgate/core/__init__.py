@@ -6,7 +6,7 @@ The files have the sections and the names of spec/DeadLetter.tla. Read them in t
     minimal        the seven methods of a backend, with an example
     fs, posix      the port through which the core makes every system call, and the real calls
     lines          the checksummed lines of which both kinds of file consist
-    nesting        the limit on the depth of a stored value
+    nesting        the limit on the depth of a new task
     lock           the lock, and the dirty flag in its file
     dead_letters   tail repair, append, and compaction by rename
     handoff        the handoff from the write-ahead log to the dead letters

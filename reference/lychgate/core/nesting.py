@@ -1,4 +1,4 @@
-"""The limit on the nesting of a stored value.
+"""The limit on the nesting of a new task.
 
 Python's JSON parser is recursive. Without a limit, a caller near the top of its stack could store a
 value that a caller further down cannot read.
@@ -9,19 +9,21 @@ from __future__ import annotations
 NESTING_MAX = 128
 """A value has at most this many levels of lists and dictionaries."""
 
-_CONTAINERS = (list, tuple, dict)
+TOO_DEEP = (
+    f"the value has more than {NESTING_MAX} levels of lists and dictionaries, or contains itself"
+)
+
+CONTAINERS = (list, tuple, dict)
 
 
-def check_nesting(value: object) -> None:
-    """Raise ValueError if a value is nested too deeply, as one is that contains itself."""
-    unvisited = [(value, 1)] if isinstance(value, _CONTAINERS) else []
-    while unvisited:
-        container, level = unvisited.pop()
-        if level > NESTING_MAX:
-            raise ValueError(
-                f"the value has more than {NESTING_MAX} levels of lists and dictionaries, "
-                "or contains itself"
-            )
-        for part in container.values() if isinstance(container, dict) else container:
-            if isinstance(part, _CONTAINERS):
-                unvisited.append((part, level + 1))
+def check_nesting(value: object, outer: tuple[int, ...] = ()) -> None:
+    """Raise ValueError if a value is nested too deeply. `outer` has the ids of those around it."""
+    if not isinstance(value, CONTAINERS):
+        return
+    if len(outer) == NESTING_MAX or id(value) in outer:
+        raise ValueError(TOO_DEEP)
+
+    parts = value.values() if isinstance(value, dict) else value
+    for part in parts:
+        if isinstance(part, CONTAINERS):
+            check_nesting(part, (*outer, id(value)))

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable
 from lychgate.backend import DeadRecord, id_and_context
 from lychgate.errors import Refused
 from lychgate.queue.errors import NotRetriable, Unloadable
-from lychgate.queue.job import Job, from_json, to_json
+from lychgate.queue.job import Job, from_json, to_json, with_own_arguments
 from lychgate.records import Codec, encode_value
 from lychgate.store import NewTask, Store
 
@@ -26,7 +26,7 @@ def successor(dead: DeadRecord, now: float, codec: Codec | None) -> NewTask:
     try:
         job = from_json(context)
         fresh = Job(job.task, job.args, job.kwargs, now, retry_of=str(dead_id), key=job.key)
-        value = to_json(fresh._replace(zones=job.zones))
+        value = to_json(with_own_arguments(fresh._replace(zones=job.zones)))
         if codec is not None:
             encode_value(codec, value)  # One value that is refused must not stop a whole batch.
     except (Unloadable, Refused) as error:

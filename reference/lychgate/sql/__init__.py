@@ -10,7 +10,9 @@ driver         is the interface that `sqlite`, `postgres` and `mariadb` implemen
 sqlite_files   makes the names of SQLite's files durable
 sqlite_log     lets our writers take turns, and repairs SQLite's log after a disk error
 sqlite_locks   keeps the locks that SQLite loses when a process copies its files, or forks
-fork           closes our connections to SQLite before a fork, and gives the child its locks
+sqlite_descriptors  finds the descriptors that SQLite has opened
+sqlite_forks   records what the application had open at a fork, and gives the child its locks
+fork           closes our connections to SQLite before a fork
 options        checks the options, and chooses the driver for a URL
 errors         has `SqlError` and `SchemaError`
 """

@@ -21,7 +21,7 @@ from lychgate.clock import Clock, SystemClock
 from lychgate.disk.os_fs import OsFs
 from lychgate.errors import ClosedError, Refused, had_no_effect
 from lychgate.ids import TaskIds
-from lychgate.records import JSON, Codec, DeadTask, check_codec, check_count
+from lychgate.records import JSON, Codec, DeadTask, check_codec, check_count, check_new_task
 from lychgate.retention import check_period
 from lychgate.sql.driver import Connection
 from lychgate.sql.errors import SchemaError, SqlError
@@ -40,6 +40,7 @@ from lychgate.sql.rows import (
     value_or_dead_row,
 )
 from lychgate.sql.schema import check, version_of
+from lychgate.sql.sqlite import Sqlite
 from lychgate.sql.statements import Fence, Statements
 from lychgate.sql.store import SqlStore
 from lychgate.stats import Stats
@@ -185,6 +186,8 @@ class Sql:
             SqlError: The database has failed. `definite` says whether nothing has changed.
         """
         caller = self._caller()
+        if task_id is None:
+            check_new_task(self.codec, task)
         must_claim = caller.owns_new_tasks and publish_at is None
         new = NewTask(self._ids.next() if task_id is None else task_id, task, publish_at)
 
@@ -417,6 +420,8 @@ class Sql:
                 self.set_running(False)
         finally:
             self._pool.close()
+            if isinstance(self._pool.driver, Sqlite):
+                self._pool.driver.tidy_up()
 
     def __enter__(self) -> Self:
         return self

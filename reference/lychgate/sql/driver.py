@@ -160,7 +160,8 @@ class Connection(Protocol):
 
     def rollback(self) -> None: ...
 
-    def close(self) -> None: ...
+    def close(self) -> None:
+        """End the session. If an interrupt cuts this call short, the pool repeats it."""
 
 
 class Driver(Protocol):

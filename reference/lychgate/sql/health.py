@@ -87,14 +87,15 @@ def _postgres(db: Connection) -> Health:
 
 def _is_sequence_behind(db: Connection, highest: int) -> bool | None:
     """Return whether the next id is at most `highest`, or None if this role cannot find out."""
-    [(name, may_read, may_insert)] = db.rows(
+    [(name, may_read, may_insert, read_only)] = db.rows(
         f"SELECT {_SEQUENCE}, has_sequence_privilege({_SEQUENCE}, 'SELECT'), "
-        "has_table_privilege('lychgate_dead_tasks', 'INSERT')"
+        "has_table_privilege('lychgate_dead_tasks', 'INSERT'), "
+        "current_setting('transaction_read_only')"
     )
     if may_read:
         [(following,)] = db.rows(f"SELECT last_value + CAST(is_called AS integer) FROM {name}")
         return bool(following <= highest)
-    if not may_insert:
+    if not may_insert or read_only == "on":  # That is so on a standby.
         return None
 
     # An application's role has rights only on the tables, so it draws a number and stores nothing.

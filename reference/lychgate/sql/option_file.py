@@ -10,6 +10,8 @@ Option Files" in MariaDB's manual.
 
 from __future__ import annotations
 
+import errno
+import os
 import re
 import stat
 from collections.abc import Iterator
@@ -23,6 +25,8 @@ from lychgate.errors import ConfigError
 _GROUPS_OF_ALL_CLIENTS = ("client", "client-server", "client-mariadb")
 _GROUPS_OF_THE_PROGRAM = ("mysql", "mariadb-client")
 _INCLUDES_DEPTH_MAX = 10
+_NOT_FOR_US = (errno.ENOENT, errno.ENOTDIR, errno.EISDIR, errno.ELOOP, errno.EACCES, errno.EPERM)
+"""We skip an include that is missing or forbidden, such as a file for the server alone."""
 
 _TEXTS = (
     *("host", "port", "socket", "protocol", "bind-address", "user", "password", "init-command"),
@@ -70,7 +74,13 @@ def client_options(path: Path, own_group: str = "") -> dict[str, str]:
 
 def _meaning(option: Option) -> dict[str, str]:
     """Return the settings that one line makes."""
-    spelled = option.name.lower().replace("_", "-").removeprefix("loose-")
+    written = option.name.lower().replace("_", "-")
+    spelled = written.removeprefix("loose-")  # With this prefix, `mariadb` skips any line.
+    if not re.fullmatch(r"[a-z0-9][a-z0-9.-]*|loose-.*", written):
+        raise ConfigError(
+            f"{option.place}: write NAME=VALUE, and check for a colon or a no-break space"
+        )
+
     prefix, _, rest = spelled.partition("-")
     is_negated = prefix in ("skip", "disable")
     name = _full_name(rest if is_negated or prefix == "enable" else spelled, option.place)
@@ -114,7 +124,8 @@ def _full_name(name: str, place: str) -> str:
 def options_in(path: Path, depth: int = 0) -> Iterator[Option]:
     """Yield the options of all groups in their order, with those of the included files."""
     group = None
-    for number, whole_line in enumerate(_text_of(path).split("\n"), start=1):
+    text = _text_of(path, is_included=depth > 0)
+    for number, whole_line in enumerate(re.split(r"\r\n?|\n", text), start=1):
         line = whole_line.strip(whitespace)
         place = f"{path}, line {number}"
         if not line or line.startswith(("#", ";")):
@@ -136,12 +147,14 @@ def options_in(path: Path, depth: int = 0) -> Iterator[Option]:
             yield Option(group, *_name_and_value(line), place)
 
 
-def _text_of(path: Path) -> str:
+def _text_of(path: Path, is_included: bool) -> str:
     """Return a file's text. Bytes that are not UTF-8 survive, since a password may have any."""
     try:
         mode = path.stat().st_mode
         data = _read_pipe(path) if stat.S_ISFIFO(mode) else path.read_bytes()
     except OSError as error:
+        if is_included and error.errno in _NOT_FOR_US:
+            return ""
         raise ConfigError(f"the option file {path} cannot be read: {error.strerror}") from error
 
     if stat.S_ISREG(mode) and mode & stat.S_IWOTH:
@@ -158,16 +171,21 @@ def _read_pipe(path: Path) -> bytes:
 
 
 def _included(line: str, place: str) -> list[Path]:
-    """Return the files that `!include` or `!includedir` names, except those that do not exist."""
+    """Return the files that `!include` or `!includedir` names."""
     directive = re.fullmatch(r"!\s*(include|includedir)\s+(.+)", line)
     if directive is None:
         raise ConfigError(f"{place}: write !include FILE or !includedir DIRECTORY")
 
-    named = Path(directive[2])
+    # As in `mariadb`, `..` removes the name before it, even if that is a link or is missing.
+    named = Path(os.path.normpath(os.path.expanduser(directive[2])))
+    if directive[1] == "include":
+        return [named]
+
     try:
-        files = [named] if directive[1] == "include" else sorted(named.glob("*.cnf"))
-        return [file for file in files if file.is_file()]
+        return sorted(file for file in named.iterdir() if file.name.endswith(".cnf"))
     except OSError as error:
+        if error.errno in _NOT_FOR_US:
+            return []
         raise ConfigError(f"{place}: {named} cannot be read: {error.strerror}") from error
 
 

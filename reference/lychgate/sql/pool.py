@@ -12,6 +12,10 @@ such as a deadlock, and when only a new connection can help, as after a restart 
 server. In the second case we also close all idle connections. A connection whose state is in
 doubt is always closed.
 
+An interrupt such as Ctrl-C can end a call wherever Python calls a function or repeats a loop. So
+the pool counts nothing. It has one list of calls, from which all else follows, and a call gives up
+its place by a plain assignment, which no interrupt can skip. Any later call can `_tidy` up.
+
 A server ends the session of a silent client, and the news may never reach us. So on a connection
 that has been idle for long, even a single statement gets a BEGIN, whose failure is definite.
 
@@ -22,11 +26,13 @@ socket would break the parent's session. For SQLite, `fork.py` closes them befor
 from __future__ import annotations
 
 import enum
+import traceback
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass, field
-from typing import Any, Protocol, TypeVar, runtime_checkable
-from weakref import WeakKeyDictionary
+from dataclasses import dataclass
+from itertools import islice
+from types import TracebackType
+from typing import Any, TypeVar
 
 from lychgate.clock import Clock
 from lychgate.errors import ClosedError, LychgateError, Refused
@@ -44,6 +50,9 @@ after it calls the function, or keep the function and call it later, as a late c
 
 _TRIES = 6
 """We begin a transaction at most this many times."""
+
+_LOOKS = 30
+"""A call checks this many times for a free place, since interrupts can cost its notification."""
 
 _FORK_WAIT_S = 60.0
 """A fork waits at most this many seconds for the transactions that are under way."""
@@ -67,17 +76,6 @@ def translated(driver: Driver, error: Exception, step: str, definite: bool) -> E
     return SqlError(step, failure.code, failure.text, failure.remedy, definite)
 
 
-@runtime_checkable
-class Checkpointing(Protocol):
-    """A driver whose database may be unable to empty its log when the last connection closes."""
-
-    def needs_checkpoint(self) -> bool:
-        """Return True if the log may stay although nobody uses the database any more."""
-
-    def checkpoint(self) -> None:
-        """Copy the log into the database without waiting. One of our connections must be open."""
-
-
 class _Unfinished(Exception):
     """A transaction failed before its commit and may be tried again."""
 
@@ -95,21 +93,32 @@ class Lane(enum.Enum):
     WRITER = enum.auto()  # SQLite has one writer, and a queue here is faster than its polling.
 
 
-@dataclass(slots=True)
-class _Connections:
-    """The connections of one lane."""
-
-    size: int
-    in_use: int = 0
-    idle: list[Connection] = field(default_factory=list)
-    waiters: list[object] = field(default_factory=list)
-
-
 @dataclass(slots=True, eq=False)
-class _Borrower:
-    """Stands for a caller that could not connect, and waits for the connection of another one."""
+class _Call:
+    """One try of a transaction. When it is over, it keeps its connection for a later one."""
 
+    lane: Lane
+    has_begun: bool = False  # It has waited for its place in the lane.
+    is_borrowing: bool = False  # It could not connect, and waits for the connection of another.
+    is_over: bool = False
     connection: Connection | None = None
+    is_sound: bool = False  # The connection is known to be fit for another transaction.
+    used_at: float = 0.0
+    unfinished_connect: TracebackType | None = None
+
+    @property
+    def is_running(self) -> bool:
+        return self.has_begun and not self.is_over
+
+    @property
+    def is_idle(self) -> bool:
+        return self.is_over and self.is_sound and self.connection is not None
+
+    def take_over(self, idle: _Call) -> None:
+        """Move a connection. This calls nothing, so no interrupt can leave it with two owners."""
+        self.connection, idle.connection = idle.connection, None
+        self.used_at = idle.used_at
+        self.is_borrowing = False
 
 
 class Pool:
@@ -126,7 +135,7 @@ class Pool:
         self.driver = driver
         self.intercept = intercept
         self.location: str | None = None  # This is the latest result of `Dialect.location`.
-        self._size = size
+        self._sizes = dict.fromkeys(Lane, size) | {Lane.WRITER: 1}
         self._clock = clock
         self._threads = threads
         self._is_embedded = driver.dialect.is_embedded
@@ -142,12 +151,7 @@ class Pool:
         self._has_inherited = is_inherited(self.driver.shown)
 
         self._free = self._threads.condition()  # This lock guards the following fields.
-        lanes = {lane: _Connections(self._size) for lane in Lane}
-        lanes[Lane.WRITER].size = 1  # SQLite lets only one connection write at a time.
-        self._lanes = lanes
-        self._borrowers: list[_Borrower] = []
-        self._last_used: WeakKeyDictionary[Connection, float] = WeakKeyDictionary()
-        self._closing = 0  # This many connections have left their lanes, but are still open.
+        self._calls: list[_Call] = []  # They are in the order of their arrival.
         self._is_forking = False
         self._location_at_rest: str | None = None
         self._owner_pid = self._clock.pid()
@@ -155,7 +159,7 @@ class Pool:
     def _notice_fork(self) -> None:
         """Start anew after a fork. Keep the parent's connections, so no finalizer closes them."""
         if self._clock.pid() != self._owner_pid:
-            _ABANDONED.append(self._lanes)
+            _ABANDONED.append(self._calls)
             self._start()
 
     def has_inherited(self, database: str) -> bool:
@@ -168,13 +172,9 @@ class Pool:
         self._notice_fork()
         with self._free:
             self._is_forking = True  # No transaction begins until `go_on`.
-            lanes = self._lanes.values()
-            self._free.wait_for(lambda: not any(lane.in_use for lane in lanes), _FORK_WAIT_S)
+            self._free.wait_for(lambda: not any(it.is_running for it in self._calls), _FORK_WAIT_S)
             self._location_at_rest = self.location
-        self.close_idle()
-
-        with self._free:  # Another thread may have begun to close them before we did.
-            self._free.wait_for(lambda: not self._closing, _FORK_WAIT_S)
+            self.close_idle()
 
     def go_on(self) -> None:
         """After the fork, let the parent open connections again."""
@@ -227,46 +227,47 @@ class Pool:
         def transaction() -> R:
             self._notice_fork()
             for tries_left in reversed(range(_TRIES)):
+                call = _Call(lane)
                 try:
-                    return self._once(step, work, write, self._lanes[lane], single)
+                    self._take(step, call)
+                    return self._once(step, work, write, call, single)
                 except _Unfinished as unfinished:
                     if tries_left == 0:
                         cause = unfinished.cause
                         raise translated(self.driver, cause, step, definite=True) from cause
+                finally:
+                    call.is_over = True  # This must come first.
+                    try:
+                        self._give()
+                    except BaseException:  # Do not leave a lock of the database to the next call.
+                        self._give()
+                        raise
             raise AssertionError("the last try gives a result or raises")
 
         result: R = self.intercept(step, transaction)  # Except in tests, this just calls it.
         return result
 
     def _once(
-        self,
-        step: str,
-        work: Callable[[Connection], R],
-        write: bool,
-        lane: _Connections,
-        single: bool,
+        self, step: str, work: Callable[[Connection], R], write: bool, call: _Call, single: bool
     ) -> R:
         """Try a transaction once. Raise `_Unfinished` if it had no effect and is worth repeating.
 
-        `is_sound` says that the connection can be used again. `may_commit` says that a commit may
-        have reached the database, so that an error leaves the outcome unknown.
+        `may_commit` says that a commit may have reached the database, so that an error leaves the
+        outcome unknown.
         """
-        connection = self._take(step, lane)
-        is_reused = connection is not None
-        is_sound = may_commit = False
+        is_reused = may_commit = False
         try:
-            if connection is not None and connection.has_hung_up():
+            if call.connection is not None and call.connection.has_hung_up():
                 # If the server has ended a session before its time, it has probably ended them all.
-                if not self._may_have_expired(connection):
+                if not self._may_have_expired(call):
                     self.close_idle()
-                _close_quietly(connection)
-                connection = None
-                is_reused = False
-            connection = connection or self._connect_or_borrow(lane)
+                self._disconnect(call)
+            is_reused = call.connection is not None
+            connection = call.connection or self._connect_or_borrow(call)
 
             # If a session has ended unnoticed, a BEGIN fails, and we can safely try again. A single
             # statement would fail with an unknown outcome.
-            if single and self._may_have_expired(connection):
+            if single and self._may_have_expired(call):
                 single = False
 
             if single:
@@ -277,7 +278,7 @@ class Pool:
                 result = work(connection)
                 may_commit = write
                 connection.commit()
-            is_sound = True
+            call.is_sound = True
             return result
         except Exception as error:
             failure = self.driver.failure(error)
@@ -286,8 +287,8 @@ class Pool:
                 # An old connection may have broken while it was idle, so a new one is worth a try.
                 if is_reused and not may_commit and not failure.timed_out:
                     raise _Unfinished(error) from error
-            elif connection is not None:
-                is_sound = self._rolled_back(connection)
+            elif call.connection is not None:
+                call.is_sound = self._rolled_back(call.connection)
                 if single and failure is not None:
                     may_commit = False  # The server has rejected the statement.
 
@@ -295,81 +296,63 @@ class Pool:
                 raise _Unfinished(error) from error
             raise translated(self.driver, error, step, not may_commit) from error
         finally:
-            self._give(lane, connection, is_sound)
+            call.used_at = self._clock.elapsed()
 
-    def _may_have_expired(self, connection: Connection) -> bool:
+    def _may_have_expired(self, call: _Call) -> bool:
         """Return True if the server could end this idle session before a request gets there."""
-        now = self._clock.elapsed()
-        with self._free:
-            idle_s = now - self._last_used.get(connection, now)
-
+        idle_s = self._clock.elapsed() - call.used_at
         deadline = self.driver.deadline
         return idle_s + deadline > silence_limit(deadline)
 
-    def _connect_or_borrow(self, lane: _Connections) -> Connection:
-        """Return a new connection. If the server is full, return one of ours when it is free."""
+    def _connect_or_borrow(self, call: _Call) -> Connection:
+        """Give the call a new connection, or one of ours when it is free if the server is full."""
         try:
-            return self.driver.connect()
+            call.connection = self.driver.connect()
+            call.used_at = self._clock.elapsed()
         except Exception:
             # A put with a key could keep the last connection for as long as it waits.
-            may_borrow = not self._is_embedded and lane is not self._lanes[Lane.KEYS]
-            if may_borrow:
-                connection = self._borrow()
-                if connection is not None:
-                    return connection
+            if not self._is_embedded and call.lane is not Lane.KEYS:
+                self._borrow(call)
+            if call.connection is None:
+                raise
+        except BaseException as interrupt:
+            call.unfinished_connect = interrupt.__traceback__
             raise
+        return call.connection
 
-    def _borrow(self) -> Connection | None:
-        """Wait for a connection of any lane. Return None if none becomes free in time."""
-        me = _Borrower()
-        lanes = self._lanes.values()
+    def _borrow(self, call: _Call) -> None:
+        """Wait until `_tidy` has given the call a connection of any lane, or the deadline."""
 
-        def is_over() -> bool:
-            # Each borrower counts as `in_use` too, although it has no connection to pass on.
-            has_lender = sum(lane.in_use for lane in lanes) > len(self._borrowers)
-            return me.connection is not None or self._closed or not has_lender
+        def is_decided() -> bool:
+            has_lender = any(it.has_begun and not it.is_borrowing for it in self._calls)
+            return call.connection is not None or self._closed or not has_lender
 
         with self._free:
-            for lane in lanes:
-                if lane.idle:
-                    return lane.idle.pop()
-
-            # `_give` takes the first borrower off this list, and sets its `connection`.
-            self._borrowers.append(me)
-            try:
-                self._free.notify_all()  # The other borrowers may have been waiting for us.
-                self._free.wait_for(is_over, self.driver.deadline)
-            finally:
-                if me.connection is None:
-                    self._borrowers.remove(me)
-        return me.connection
+            call.is_borrowing = True
+            self._tidy()
+            self._free.notify_all()  # The other borrowers may have been waiting for us.
+            self._free.wait_for(is_decided, self.driver.deadline)
+            call.is_borrowing = False
 
     def _rolled_back(self, connection: Connection) -> bool:
         try:
             connection.rollback()
-        except Exception:  # The caller closes the connection, which rolls back as well.
+        except Exception:  # The connection will be closed, which rolls back as well.
             return False
         return True
 
-    def _take(self, step: str, lane: _Connections) -> Connection | None:
-        """Wait for a place in the lane, in the order of arrival. The caller must `_give` it back.
-
-        Return an idle connection, or None if the caller must open one.
-        """
-        me = object()
+    def _take(self, step: str, call: _Call) -> None:
+        """Wait for a place in the call's lane, and give it an idle connection if there is one."""
+        size = self._sizes[call.lane]
 
         def is_ready() -> bool:
-            has_room = lane.in_use < lane.size and not self._is_forking
-            return self._closed or (has_room and lane.waiters[0] is me)
+            line = (it for it in self._calls if it.lane is call.lane and not it.is_over)
+            return self._closed or (call in islice(line, size) and not self._is_forking)
 
         with self._free:
-            lane.waiters.append(me)
-            try:
-                is_in_time = self._free.wait_for(is_ready, self.driver.deadline)
-            finally:
-                lane.waiters.remove(me)
-                if lane.waiters and lane.size > 1:  # There may be room for the next one too.
-                    self._free.notify_all()
+            self._calls.append(call)
+            wait_s = self.driver.deadline / _LOOKS
+            is_in_time = any(self._free.wait_for(is_ready, wait_s) for _ in range(_LOOKS))
 
             self.check_open()
             if self._has_inherited:
@@ -377,78 +360,74 @@ class Pool:
                 remedy = "use the queue only after the fork (uWSGI: --lazy-apps)"
                 raise SqlError(step, "fork", what, remedy, definite=True)
             if not is_in_time:
-                what = f"all {lane.size} connections were in use for {self.driver.deadline:g} s"
+                what = f"all {size} connections were in use for {self.driver.deadline:g} s"
                 remedy = "end the transaction that blocks them, or raise pool_size"
                 raise SqlError(step, "pool", what, remedy, definite=True)
 
-            lane.in_use += 1
-            return lane.idle.pop() if lane.idle else None
+            self._tidy()  # An interrupted call may have left its transaction open.
+            call.has_begun = True
+            for other in reversed(self._calls):
+                if other.lane is call.lane and other.is_idle:
+                    call.take_over(other)
+                    return
 
-    def _give(self, lane: _Connections, connection: Connection | None, is_sound: bool) -> None:
-        """Free a place in the lane. Pass a sound connection on or keep it, and close any other."""
-        if connection is not None and not is_sound:
-            _close_quietly(connection)
-
+    def _give(self) -> None:
+        """Tidy up after the calls that are over, and wake those that wait."""
         with self._free:
-            lane.in_use -= 1
-            if connection is not None and is_sound:
-                self._last_used[connection] = self._clock.elapsed()
-                if self._borrowers:  # These callers wait because they could not connect.
-                    self._borrowers.pop(0).connection = connection
-                else:
-                    lane.idle.append(connection)
+            self._tidy()
             self._free.notify_all()
 
-        if self._closed:
-            self.close_idle()
+    def _tidy(self) -> None:
+        """Close, lend or keep the connection of each call that is over. The caller holds the lock.
+
+        This may be cut short anywhere, because running it again does what is left.
+        """
+        borrowers = [it for it in self._calls if it.is_borrowing and not it.is_over]
+        remaining = []
+        for call in self._calls:
+            if not call.is_over:
+                remaining.append(call)
+            elif call.connection is None:
+                # A shell keeps a traceback, whose variables may own a socket or a directory's lock.
+                traceback.clear_frames(call.unfinished_connect)
+            elif self._closed or not call.is_sound:
+                self._disconnect(call)
+            elif borrowers:
+                borrowers.pop(0).take_over(call)
+            else:
+                remaining.append(call)
+        self._calls = remaining
+
+    def _disconnect(self, call: _Call) -> None:
+        """Close a connection, and forget it only then, so that an interrupted close is repeated."""
+        # Only an open connection of ours guards SQLite's log. So the next enqueue within the
+        # application's transaction must ask for the location again, which opens one.
+        if self._is_embedded and not any(it.connection for it in self._calls if it is not call):
+            self.location = None
+
+        if call.connection is not None:
+            with suppress(Exception):  # We will never use it again, so no error matters.
+                call.connection.close()
+        call.connection = None
 
     def close_idle(self) -> None:
         with self._free:
-            idle = [connection for lane in self._lanes.values() for connection in lane.idle]
-            for lane in self._lanes.values():
-                lane.idle.clear()
-            self._closing += len(idle)
-
-            # Only an open connection of ours guards SQLite's log. So the next enqueue within the
-            # application's transaction must ask for the location again, which opens one.
-            if self._is_embedded:
-                self.location = None
-
-        try:
-            for connection in idle:
-                _close_quietly(connection)
-        finally:
-            with self._free:
-                self._closing -= len(idle)
-                self._free.notify_all()
+            for call in self._calls:
+                if call.is_over:
+                    call.is_sound = False
+            self._give()
 
     def close(self) -> None:
         """Close the idle connections now, and the others when their calls end."""
         self._notice_fork()
-        try:
-            self._checkpoint()
-        finally:
-            with self._free:
-                self._closed = True
-                self._free.notify_all()
-            self.close_idle()
-
-    def _checkpoint(self) -> None:
-        """Leave all tasks in the database file itself, if that is possible at once."""
-        driver = self.driver
-        if isinstance(driver, Checkpointing) and driver.needs_checkpoint():
-            with suppress(LychgateError):  # The tasks are just as safe in the log.
-                self.read("checkpoint", lambda connection: driver.checkpoint())
+        with self._free:
+            self._closed = True
+            self._give()
 
     @property
     def open_count(self) -> int:
-        return sum(lane.in_use + len(lane.idle) for lane in self._lanes.values())
+        return sum(call.is_running or call.connection is not None for call in self._calls)
 
 
 _ABANDONED: list[object] = []
 """A forked child keeps its parent's connections here, so that the collector never closes them."""
-
-
-def _close_quietly(connection: Connection) -> None:
-    with suppress(Exception):  # We will never use the connection again, so no error matters.
-        connection.close()

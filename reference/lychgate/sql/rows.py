@@ -119,6 +119,9 @@ def shown(text: str) -> str:
     Text that is not validly escaped comes from another program, and is returned unchanged.
     """
     text = as_text(text)
+    if "\\" not in text:  # Every id passes here, and few have an escape.
+        return text
+
     try:
         value = json.loads(f'"{text}"')
     except ValueError:
@@ -174,15 +177,20 @@ def task_row(row: Row) -> TaskRow:
 def encoded(codec: Codec, value: object) -> Payload:
     """Return the codec's name and the bytes of a task or a context. Raises Refused."""
     name, data = encode_value(codec, value)
-    if len(data) > RECORD_BYTES_MAX:
-        raise Refused(f"the task has {len(data)} bytes, but the limit is {RECORD_BYTES_MAX}")
+    check_size(data)
     return Payload(name, data)
 
 
+def check_size(data: bytes) -> None:
+    """Raise Refused unless a row may have these bytes. A new task has lower limits."""
+    if len(data) > RECORD_BYTES_MAX:
+        raise Refused(f"the task has {len(data)} bytes, but the limit is {RECORD_BYTES_MAX}")
+
+
 def new_row(codec: Codec, task: NewTask) -> NewRow:
-    """Return the row of a new task. Raises Refused."""
+    """Return the row of a new task, whose size is yet to be checked. Raises Refused."""
     key = None if task.key is None else stored(task.key)
-    payload = encoded(codec, task.value)
+    payload = encode_value(codec, task.value)
     return NewRow(stored_id(task.task_id), key, *payload, checked_time(task.publish_at))
 
 
@@ -192,7 +200,8 @@ def check_packet(size: int, packet_bytes: int) -> None:
     The new task has `size` bytes, each of which is sent as two hexadecimal digits.
     """
     size_max = max(0, packet_bytes - RESERVED_BYTES) // 2
-    if size > size_max:
+    is_lowest_limit = size_max < RECORD_BYTES_MAX - RESERVED_BYTES  # See `check_room`.
+    if size > size_max and is_lowest_limit:
         raise Refused(
             f"the task takes {size:,} bytes, but this server's limit is {size_max:,}; "
             "make the task smaller, or raise max_allowed_packet and restart the workers"

@@ -28,7 +28,8 @@ from typing import NamedTuple
 
 from lychgate.core.posix import PosixFs
 from lychgate.sql.sqlite_files import as_trouble, errors_as_trouble, lock_within
-from lychgate.sql.sqlite_locks import IndexLocks, Presence, may_lock_index
+from lychgate.sql.sqlite_forks import may_lock_index, take_charge
+from lychgate.sql.sqlite_locks import IndexLocks, Presence
 
 _INDEX_HEADER = struct.Struct("=16sI76xI28xI")
 _LOG_HEADER_BYTES = 32
@@ -50,6 +51,7 @@ class Log:
     """The log of a database that a connection has just read. Its methods raise `Trouble`."""
 
     def __init__(self, database: str) -> None:
+        self._database = database
         self._path = f"{database}-wal"
         self._fs = PosixFs()
         self._has_turn = False
@@ -75,6 +77,7 @@ class Log:
 
     def take_turn(self, wait_s: float) -> bool:
         """Shut out our other writers until `end_turn`. Return False if that takes too long."""
+        take_charge(self._database)
         try:  # Each write passes here, and `errors_as_trouble` would cost more than the lock.
             self._has_turn = lock_within(self._fs, self.fd, wait_s)
         except OSError as error:
@@ -113,10 +116,11 @@ class Log:
         except OSError as error:
             raise as_trouble(error, self._path) from error
 
-    def keep_out_writers(self) -> bool:
-        """Before a checkpoint, let no write begin until `end_turn`. Return False if one has."""
+    def is_spent(self) -> bool:
+        """Return True if the database has all that the log has, and nobody has begun to read it."""
+        progress = self.progress()
         with errors_as_trouble(self._path):
-            return not self._may_lock_index or self._index_locks.keep_out_writers()
+            return progress.length == progress.copied and not self._index_locks.has_first_reader()
 
     def end_turn(self) -> None:
         if not self._has_turn:
@@ -133,6 +137,9 @@ class Log:
 
         The caller must be in a read transaction, which keeps writers from restarting the log.
         """
+        # Each connection asks, because once in each process would lose a task if another process's
+        # fsync failed in between. Nor can we skip the bytes that we have made durable before,
+        # because a repeated transaction can write the same bytes again, and then fail its fsync.
         # A recovery sets `attempted` to the length of the log, and a checkpoint catches up.
         progress = self.progress()
         if progress.attempted <= progress.copied:

@@ -24,6 +24,7 @@ from lychgate.sql.rows import (
     TaskRow,
     as_text,
     check_packet,
+    check_size,
     task_row,
 )
 
@@ -130,10 +131,10 @@ class Statements:
     def admit(self, db: Connection, rows: Sequence[NewRow]) -> None:
         """Raise Refused unless each of these new tasks could also be stored as a dead task."""
         size = max((len(row.data) for row in rows), default=0)
-        check_room(size)
         if self.may_exceed_packet(size):
             [(packet_bytes,)] = db.rows(self._dialect.packet_limit)
             check_packet(size, packet_bytes)
+        check_room(size)
 
     def may_exceed_packet(self, size: int) -> bool:
         """Return True if we must ask the server whether it takes a task of `size` bytes."""
@@ -156,6 +157,9 @@ class Statements:
 
     def put(self, db: Connection, rows: Sequence[NewRow]) -> list[str]:
         """Add tasks. For each, return its id, or that of the waiting task that has its key."""
+        for row in rows:
+            check_size(row.data)
+
         # Without keys we need no results, so one request can carry many rows.
         if all(row.key is None for row in rows):
             for request in _requests(rows):
@@ -218,6 +222,7 @@ class Statements:
         return self._replace(db, fence, payload, f"{_UNCLAIMED}, interruptions = 0")
 
     def retry(self, db: Connection, fence: Fence, row: NewRow) -> bool:
+        check_size(row.data)
         changes = f"{_UNCLAIMED}, interruptions = 0, publish_at = :publish_at, due_at = {_DUE_AT}"
         times = {"publish_at": row.publish_at, "due_at": row.due_at}
         return self._replace(db, fence, Payload(row.codec, row.data), changes, **times)

@@ -132,7 +132,6 @@ class SqlStore:
         """
         pool = self._pool
         row = new_row(self._codec, task)
-        check_room(len(row.data))
         pool.check_open()
 
         try:
@@ -156,6 +155,7 @@ class SqlStore:
         if self._sql.may_exceed_packet(len(row.data)):
             rows = yield self._dialect.packet_limit, NONE
             check_packet(len(row.data), int(_last_column(rows)))
+        check_room(len(row.data))
 
         # The database's clock decides when a task is due, so we convert the time.
         if row.publish_at is not None:

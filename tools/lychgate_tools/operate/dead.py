@@ -11,6 +11,7 @@ from __future__ import annotations
 import argparse
 import importlib
 import json
+import logging
 import os
 import shlex
 import sys
@@ -32,7 +33,8 @@ from lychgate import (
     Sql,
     Undecodable,
 )
-from lychgate.log import escaped
+from lychgate.log import escaped, queue_log
+from lychgate.queue.backend_store import NO_WORKER
 from lychgate_conformance.prose import counted
 from lychgate_tools.operate.directory import is_database, require_directory
 from lychgate_tools.options import add_command, positive
@@ -206,8 +208,12 @@ def _retry(store: Disk | Sql, chosen: list[DeadTask], args: argparse.Namespace) 
             progress.update(number)
             yield dead
 
-    with Queue(store) as queue, Progress("preparing", len(chosen), "tasks") as progress:
-        new_ids = queue.retry_all_dead(with_progress())  # This logs why a task stays dead.
+    queue_log.addFilter(_is_for_an_operator)
+    try:
+        with Queue(store) as queue, Progress("preparing", len(chosen), "tasks") as progress:
+            new_ids = queue.retry_all_dead(with_progress())  # This logs why a task stays dead.
+    finally:
+        queue_log.removeFilter(_is_for_an_operator)
 
     # `new_ids` maps the old id of each task that was enqueued to its new id.
     by_id = {dead.task_id: dead for dead in chosen}
@@ -221,6 +227,11 @@ def _retry(store: Disk | Sql, chosen: list[DeadTask], args: argparse.Namespace) 
 
     status = Status.OK if len(new_ids) == len(by_id) else Status.FAILED
     return _Result(status, [f"{len(new_ids):,} of {counted(len(by_id), 'task')} requeued"])
+
+
+def _is_for_an_operator(record: logging.LogRecord) -> bool:
+    """Drop the advice to run a worker, because this process hands its tasks on when it ends."""
+    return record.msg is not NO_WORKER
 
 
 def _remove(store: Disk | Sql, chosen: list[DeadTask], args: argparse.Namespace) -> _Result:
