@@ -33,6 +33,21 @@ Hooked == INSTANCE Closed
 INSTANCE Base
 One == 1
 NewX == x'
+RECURSIVE Total(_), AllSmall(_)
+Total(n) == IF n = 0 THEN 0 ELSE n + Total(n - 1)
+AllSmall(n) == IF n = 0 THEN TRUE ELSE n < 9 /\ AllSmall(n - 1)
+Fits(a) == Total(a) < 9 /\ (IF Total(a) > 0 THEN TRUE ELSE FALSE) /\ {Total(a)} \subseteq Nat
+Guarded(a) == (CASE AllSmall(a) -> TRUE [] OTHER -> FALSE) /\ (AllSmall(a) => y' = Total(a))
+Both(a, step) == step /\ y' = a
+Handed(a, step) == Both(a + 0, step)
+Keep(a) == (UNCHANGED x \/ x' = 2) /\ y' = a
+Kept(a) == Keep(a + 0)
+Table(a) == [i \in {1} |-> Sum(a)]
+Send(a) == y' = a
+Announce(a) == Send(a + 0)
+Swapped == INSTANCE Base WITH x <- y, y <- x
+THEOREM IsOne == x' = 1
+Count(a) == Copy(IF a THEN 1 ELSE 2)
 
 Init == x = 1 /\ y = 1
 ChosenInit == Renamed(x, y)
@@ -52,6 +67,16 @@ OfOldConstants == Unprimed!Add /\ Unprimed!Pass
 ThroughGiven == Given(x')!Add
 OfTheHook == Hooked!Call
 OfOne == Copy(One)
+Recursive == x' \in {1, 2} /\ Fits(x') /\ Guarded(x') /\ AllSmall(x')
+ThroughAction == Handed(x', x' \in {1, 2})
+ThroughUnchanged == Kept(x')
+ThroughFunction == Table(x')[1]
+ThroughBranches == \E i \in {1} : \A j \in {1} : i = j => IF x = 0 THEN FALSE ELSE ThroughSum
+ThroughCase == CASE x = 0 -> FALSE [] OTHER -> Here :: ThroughSum
+AlreadyChosen == x' \in {1, 2} /\ Announce(x')
+ThroughSwapped == Swapped!Pass(y')
+OtherOfSwapped == x' \in {1, 2} /\ Swapped!Later(x')
+ThroughTheorem == Count(IsOne)
 Spec == Init /\ [][OfTheOldState]_<<x, y>>
 ChosenSpec == ChosenInit /\ [][Direct]_<<x, y>>
 NeverTwo == y # 2
@@ -81,6 +106,9 @@ VARIABLES x, y
 LOCAL Take(a) == x' \in {1, 2} /\ y' = a
 LOCAL Give(a) == Take(a)
 Inherited == Give(x')
+Pass(a) == Take(a)
+LOCAL Set(a) == x' = a
+Later(a) == Set(a)
 ====
 """
 _MODULES = {"Pair": _MODULE, "Helper": _HELPER, "Open": _OPEN, "Closed": _CLOSED, "Base": _BASE}
@@ -92,6 +120,7 @@ def test_only_a_parameter_that_passes_a_choice_on_is_unsafe() -> None:
         *("NEXT ThroughHook CONSTANT Hook <- Pick", "INIT Init", "SPECIFICATION Spec"),
         *("NEXT OfOldConstants", "NEXT OfOne", "NEXT Direct CONSTANT Direct <- OfOne"),
         "NEXT OfTheHook CONSTANT Hook <- Pick",
+        *("NEXT Recursive", "NEXT AlreadyChosen", "NEXT OtherOfSwapped"),
     ]
     unsafe = [
         *("NEXT ThroughLet", "NEXT ThroughSum", "NEXT ThroughOperator", "NEXT ThroughInstance"),
@@ -99,10 +128,14 @@ def test_only_a_parameter_that_passes_a_choice_on_is_unsafe() -> None:
         *("SPECIFICATION ChosenSpec", "NEXT ThroughBoth", "NEXT Inherited"),
         *("NEXT ThroughConstant", "NEXT ThroughUse", "NEXT OfOne CONSTANT One <- NewX"),
         *("NEXT Direct CONSTANT Direct <- ThroughSum", "NEXT ThroughGiven"),
+        *("NEXT ThroughAction", "NEXT ThroughUnchanged", "NEXT ThroughFunction"),
+        *("NEXT ThroughBranches", "NEXT ThroughCase", "NEXT ThroughSwapped", "NEXT ThroughTheorem"),
     ]
     parsed = sany.parse(toolchain.find(), _MODULES, "Pair")
     found = [
-        text for text in safe + unsafe if argument_cache.is_safe(parsed, cfg.parse(text), _MODULES)
+        text
+        for text in safe + unsafe
+        if not argument_cache.stale_argument(parsed, cfg.parse(text), _MODULES)
     ]
     assert found == safe
 
@@ -118,5 +151,6 @@ def test_a_stale_argument_hides_no_violation(
         f"INIT Init NEXT {action} CONSTANT Hook <- Pick INVARIANT NeverTwo"
     )
     assert main(["check", str(tmp_path)]) == ExitCode.FAILED
-    out = capsys.readouterr().out
+    out, err = capsys.readouterr()
     assert "violates NeverTwo" in out and "LazyValue" not in out
+    assert "cache of arguments could hide states" in err and "the argument at Pair:" in err

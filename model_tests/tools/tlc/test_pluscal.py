@@ -6,6 +6,7 @@ import re
 import shlex
 import subprocess
 import zlib
+from dataclasses import replace
 from functools import cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -61,12 +62,21 @@ def _edited(old: str, new: str) -> str:
     return _translated().replace(old, new, 1)
 
 
-@pytest.mark.parametrize(
-    ("options", "needed"),
-    [("-sf", "sf"), ("-termination", "wf"), ("-noDoneDisjunct -lineWidth 60", "")],
-)
-def test_the_options_of_the_translator_are_no_edit(options: str, needed: str) -> None:
-    assert compare(_TOOLS(), _translated(_MODULE, *options.split())) == Current(needed)
+def _differs(source: str) -> bool:
+    """Return True if the algorithm of a module has a translation, and it is another one."""
+    comparison = compare(_TOOLS(), source)
+    return isinstance(comparison, Differs) and comparison.fresh is not None
+
+
+@pytest.mark.parametrize("option", ["wf", "termination", "noDoneDisjunct"])
+def test_an_option_of_the_translator_counts_only_in_the_module(option: str) -> None:
+    """The translation with -wf is also that of an algorithm which has since lost its `fair`."""
+    source = _translated(_MODULE, f"-{option}")
+    assert _differs(source)
+    with_option = source.replace(
+        "(* --algorithm", f"(* PlusCal options ({option}) *)\n(* --algorithm"
+    )
+    assert compare(_TOOLS(), with_option) == Current()
 
 
 def test_labels_from_the_translator_are_no_edit() -> None:
@@ -79,16 +89,31 @@ def test_another_translator_and_a_new_comment_are_no_edit() -> None:
     source = _edited("(* --algorithm", "\\* This moves the assertion.\n(* --algorithm")
     source, moved = re.subn(r"x, other, pc|pc, x, other", "other, pc, x", source)
     source, removed = re.subn(r"Terminating ==.*\n.*\n", "", source)
-    source = source.replace("\\/ Terminating", '\\/ (pc[1] = "Done" /\\ UNCHANGED vars)')
+    spelt_out = r'((\A self \in ProcSet: pc[self] = "Done") /\ UNCHANGED vars)'
+    source = source.replace("\\/ Terminating", f"\\/ (* Disjunct *)\n              {spelt_out}")
     assert moved and removed and compare(_TOOLS(), source) == Current()
 
 
-def test_a_checksum_shows_that_only_the_translation_was_edited() -> None:
+def test_no_checksum_vouches_for_a_translation_that_differs() -> None:
     lines = _translated().split("TRANSLATION")[1].splitlines()[:-1]
     checksum = f'BEGIN TRANSLATION (chksum(tla) = "{zlib.crc32("".join(lines).encode()):x}")'
     source = _edited("x' = x + 1", "x' = 1 + x").replace("BEGIN TRANSLATION", checksum)
-    assert compare(_TOOLS(), source) == Current()
-    assert isinstance(compare(_TOOLS(), source.replace("x := x + 1", "x := 3")), Differs)
+    assert _differs(source)
+
+
+@pytest.mark.parametrize("label", ["Terminating", "Termination", "vars"])
+def test_a_label_may_have_a_name_that_the_translator_uses(label: str) -> None:
+    """The translator defines the first two only for an algorithm that can end."""
+    loop = f"begin Count: while TRUE do x := 1; {label}: x := 2; end while;"
+    source = _translated(re.sub(r"process Worker.*end process;", loop, _MODULE, flags=re.S))
+    assert _differs(source.replace("x := 2", "x := 5"))
+
+
+def test_the_indentation_of_an_expression_counts() -> None:
+    """In the first form, the implication lies inside the last conjunct."""
+    inside, outside = "/\\ a < b\n      /\\ a < 9\n         => TRUE", "\n  => TRUE"
+    source = _translated(_MODULE.replace(" a < b", f"\n      {inside}"))
+    assert _differs(source.replace("\n         => TRUE", outside, 1))
 
 
 @pytest.mark.parametrize(
@@ -99,8 +124,7 @@ def test_a_checksum_shows_that_only_the_translation_was_edited() -> None:
     ],
 )
 def test_an_edit_of_the_algorithm_is_noticed(old: str, new: str) -> None:
-    comparison = compare(_TOOLS(), _edited(old, new))
-    assert isinstance(comparison, Differs) and comparison.fresh
+    assert _differs(_edited(old, new))
 
 
 def test_an_edit_of_an_endless_loop_is_noticed() -> None:
@@ -108,9 +132,7 @@ def test_an_edit_of_an_endless_loop_is_noticed() -> None:
     loop = "begin Count: while TRUE do x := (x + 1) % 2; end while;"
     source = _translated(re.sub(r"process Worker.*end process;", loop, _MODULE, flags=re.S))
     assert "pc" not in source and compare(_TOOLS(), source) == Current()
-
-    comparison = compare(_TOOLS(), source.replace("% 2", "% 5", 1))
-    assert isinstance(comparison, Differs) and comparison.fresh
+    assert _differs(source.replace("% 2", "% 5", 1))
 
 
 @pytest.mark.parametrize(
@@ -147,11 +169,48 @@ def test_a_model_passes_only_if_its_algorithm_does(
 
     monkeypatch.setattr(Runner, "run", record)
     assert main(["check", str(tmp_path / "Model.tla")]) == code
-    out = capsys.readouterr().out
+    out, err = capsys.readouterr()
     assert said in " ".join(out.split()) and len(tasks) == searches
+    assert ("a second search now checks a new translation" in err) == (searches == 2)
+    assert ("PlusCal options (wf)" in out) == (code != ExitCode.OK)
     assert {path.name: path.read_text() for path in tmp_path.iterdir()} == files
 
     if "Small" in said:  # The suggested command works.
         [command] = re.findall(r"to translate it: (.*)", out)
         subprocess.run(shlex.split(command), check=True, capture_output=True)
         assert compare(_TOOLS(), (tmp_path / "Counter.tla").read_text()) == Current()
+
+
+def test_the_suggested_command_adds_labels_and_follows_the_hints(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    source = _translated(_MODULE.replace("Count:", ""), "-label", "-labelRoot", "Step")
+    module = tmp_path / "Counter.tla"
+    module.write_text(source.replace("Less(x, 2)", "Less(x, 5)", 1))
+    module.with_suffix(".cfg").write_text("SPECIFICATION Spec INVARIANT Small")
+    assert main(["check", str(module)]) == ExitCode.INCONCLUSIVE
+
+    hints, rest = capsys.readouterr().out.split("to translate it: ")
+    subprocess.run(shlex.split(rest.splitlines()[0]), check=True, capture_output=True)
+    assert "PlusCal options" in hints and "Step1" in module.read_text()
+    assert compare(_TOOLS(), module.read_text()) == Current()
+
+
+def test_the_timeout_of_a_second_search_says_what_it_was_for(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The algorithm is in a library."""
+    library, model = tmp_path / "far" / "library", tmp_path / "Model.tla"
+    library.mkdir(parents=True)
+    (library / "Counter.tla").write_text(_edited("Less(x, 2)", "Less(x, 3)"))
+    model.write_text("---- MODULE Model ----\nEXTENDS Counter\n====\n")
+    model.with_suffix(".cfg").write_text("SPECIFICATION Spec")
+    timeouts, run = iter([None, 0.001]), Runner.run
+
+    def hurry_the_second(runner, task, on_progress):
+        return run(runner, replace(task, timeout_s=next(timeouts)), on_progress)
+
+    monkeypatch.setattr(Runner, "run", hurry_the_second)
+    assert main(["check", str(model), "--library", str(library)]) == ExitCode.INCONCLUSIVE
+    out = capsys.readouterr().out
+    assert "timeout (in the second search, on a new translation of its PlusCal" in out

@@ -72,6 +72,15 @@ def test_every_warning_is_kept_whole_whatever_the_verdict() -> None:
     assert passed.warnings == violated.warnings == (text,)
 
 
+@pytest.mark.parametrize("severity", [0, 3])
+def test_java_code_for_an_unused_module_is_noise(severity: int) -> None:
+    failed = "Failed to match Min operator override from Sets with signature: Min"
+    unused = said(2402, f"{failed} (no such module).", severity)
+    unmatched = said(2403, f"{failed} (no such operator).", 3)
+    got = verdict(unused + unmatched + STARTING + COMPLETED + STATS)
+    assert (got.warnings, got.remarks) == ((f"{failed} (no such operator).",), ())
+
+
 def test_a_violation_with_exit_code_zero_is_an_error() -> None:
     """With -continue, TLC reports violations and still exits with 0, so we trust neither."""
     got = verdict(INVARIANT + FIRST + COMPLETED + STATS, 0)

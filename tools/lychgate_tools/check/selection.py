@@ -2,7 +2,8 @@
 
 A name is looked up in one specification: that of --spec or --installed, or else a nearby one. A
 path means exactly what it names. As in TLC, X.tla stands for the X.cfg beside it. A directory
-stands for its small models at any depth, and a directory alone is the same as --spec.
+stands for its small models at any depth, and a directory alone is the same as --spec. A file in it
+that cannot be used is *refused*, and does not keep the other models from being checked.
 """
 
 from __future__ import annotations
@@ -13,9 +14,11 @@ import shlex
 import sys
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import NamedTuple
 
+from lychgate_tools.tlc.libraries import Libraries
 from lychgate_tools.tlc.spec_dir import (
     Spec,
     TlcModel,
@@ -31,6 +34,14 @@ from lychgate_tools.ui.errors import ExitCode, UserError
 _SUFFIXES = (".tla", ".cfg")
 
 
+class Refusal(NamedTuple):
+    """A configuration that cannot be checked, with the message and the exit code for that."""
+
+    config: Path
+    message: str
+    code: ExitCode
+
+
 @dataclass(frozen=True)
 class Selection:
     """The models that the command line selects, each of them once."""
@@ -41,16 +52,38 @@ class Selection:
     is_full_run: bool = False  # All small models of the specification were chosen.
     is_by_path: bool = False
     spec_options: tuple[str, ...] = ()  # With these, another command finds the same names.
+    module_file: Path | None = None  # This is the module that --config was given for.
+    refused: Sequence[Refusal] = ()
+    not_entered: Sequence[Path] = ()  # These folders may have further models.
 
     def trace_command(self, model: TlcModel) -> str:
         """Return the command that shows the counterexample of one of the models."""
+        options = self.spec_options
         word = str(shown(model.path)) if self.is_by_path else model.name
-        return shlex.join(["lychgate", "check", *self.spec_options, "--trace", word])
+        if self.module_file:
+            options, word = ("--config", word), str(shown(self.module_file))
+        return shlex.join(["lychgate", "check", *options, "--trace", word])
+
+    def using(self, libraries: Libraries) -> Selection:
+        """Give each model these libraries, and refuse it if one of its modules is unreadable."""
+        models, refused = [], list(self.refused)
+        for model in self.models:
+            model = replace(model, libraries=libraries)
+            try:
+                model.paths()
+            except UserError as error:
+                message = f"{shown(model.path)} cannot be checked: {error.message}"
+                refused.append(Refusal(model.path, message, ExitCode(error.code)))
+            else:
+                models.append(model)
+        return replace(self, models=models, refused=refused)
 
 
 def select(args: argparse.Namespace) -> Selection:
     """Return the models that the options select. Raise `UserError` if one does not exist."""
     words = [args.trace] if args.trace else list(dict.fromkeys(args.models))
+    if args.config:
+        return _with_config(words, args)
     spec, spec_options = _spec(args)
     paths = [word for word in words if _is_path(word, spec, spec_options)]
 
@@ -79,17 +112,61 @@ def _by_name(
     """Return the named models of a specification, or else all of the size that `args` asks for."""
     if words:
         models = [spec.model(name) for name in words]
-        names = list(spec.configs())
-    else:
-        models = spec.models()
-        names = [model.name for model in models]
-        if args.large or not args.list:
-            models = [model for model in models if model.is_large == args.large]
+        left_out = [name for name in spec.configs() if name not in words]
+        return Selection(spec, models, left_out, spec_options=spec_options)
 
-    chosen = {model.name for model in models}
-    left_out = [name for name in names if name not in chosen]
-    is_full_run = not (words or args.large)
-    return Selection(spec, models, left_out, is_full_run, spec_options=spec_options)
+    models, refused = _models_in(spec)
+    left_out = []
+    if args.large or not args.list:
+        left_out = [model.name for model in models if model.is_large != args.large]
+        models = [model for model in models if model.is_large == args.large]
+    return Selection(
+        spec,
+        models,
+        left_out,
+        is_full_run=not args.large,
+        spec_options=spec_options,
+        refused=refused,
+        not_entered=spec.folders_not_entered(),
+    )
+
+
+def _models_in(spec: Spec) -> tuple[list[TlcModel], list[Refusal]]:
+    """Return the models of a directory, and its configurations that are faulty."""
+    models, refused = [], []
+    for name, config in spec.all_configs().items():
+        try:
+            models.append(read_model(name, config))
+        except UserError as error:
+            refused.append(Refusal(config, error.message, ExitCode(error.code)))
+    return models, refused
+
+
+def _with_config(words: Sequence[str], args: argparse.Namespace) -> Selection:
+    """Return the model that consists of the one path in `words`, and the file of --config."""
+    if len(words) != 1 or words[0].endswith((".cfg", "/")):
+        message = "--config needs one module, as in: lychgate check Log.tla --config quick.cfg"
+        raise UserError(message, ExitCode.USAGE)
+    if args.large or args.spec or args.installed:
+        message = "--config takes the path of a module, and no --large, --spec or --installed"
+        raise UserError(message, ExitCode.USAGE)
+
+    [word] = words
+    module = Path(word if word.endswith(".tla") else f"{word}.tla")
+    if not os.path.isfile(module):
+        message = f"--config needs the path of a module, but there is no file {module}"
+        raise UserError(message, ExitCode.USAGE)
+    module = module.parent.resolve() / module.name
+
+    # TLC also looks beside the module, and needs no suffix.
+    names = args.config, f"{args.config}.cfg"
+    candidates = [folder / name for folder in (Path(), module.parent) for name in names]
+    config = next(filter(os.path.isfile, candidates), None)
+    if config is None:
+        raise UserError(f"there is no configuration at {args.config}", ExitCode.USAGE)
+
+    model = read_model(config.stem, config.parent.resolve() / config.name, module)
+    return Selection(Spec(module.parent), [model], [], is_by_path=True, module_file=module)
 
 
 def _spec(args: argparse.Namespace) -> tuple[Spec | None, tuple[str, ...]]:
@@ -109,19 +186,24 @@ def _is_path(word: str, spec: Spec | None, spec_options: Sequence[str]) -> bool:
     if is_name or not os.path.isdir(word):
         return False
     directory = Spec(Path(word))
-    return bool(directory.paths() or directory.unnamed_configs())
+    return bool(directory.paths() or directory.all_configs() or directory.folders_not_entered())
 
 
 def _by_path(words: Sequence[str], paths: Sequence[str], spec: Spec | None) -> Selection:
     """Return the models of some words, of which `paths` are paths, and the rest are names."""
     configs: list[Path] = []
     large: list[TlcModel] = []
+    refused: list[Refusal] = []
+    not_entered: list[Path] = []
     for word in words:
         if word not in paths:
             spec = spec or _fallback()
             configs.append(spec.model(word).path)
         elif os.path.isdir(word):
-            inside = given_spec(word).models()
+            directory = given_spec(word)
+            inside, faulty = _models_in(directory)
+            refused += faulty
+            not_entered += directory.folders_not_entered()
             configs += [model.path for model in inside if not model.is_large]
             large += [model for model in inside if model.is_large]
         else:
@@ -135,10 +217,16 @@ def _by_path(words: Sequence[str], paths: Sequence[str], spec: Spec | None) -> S
         name = config.stem if uses[config.stem] == 1 else str(shown(config))
         models.append(read_model(name, config))
 
-    folders = [config.parent for config in configs] + [model.path.parent for model in large]
-    left_out = [model.name for model in large if model.path not in configs]
-    common_folder = Path(os.path.commonpath(folders))
-    return Selection(Spec(common_folder), models, left_out, is_by_path=True)
+    files = [*configs, *(model.path for model in large), *(each.config for each in refused)]
+    common_folder = Path(os.path.commonpath([file.parent for file in files]))
+    return Selection(
+        Spec(common_folder),
+        models,
+        left_out=[model.name for model in large if model.path not in configs],
+        is_by_path=True,
+        refused=list(dict.fromkeys(refused)),
+        not_entered=list(dict.fromkeys(not_entered)),
+    )
 
 
 def _config_of(word: str) -> Path:

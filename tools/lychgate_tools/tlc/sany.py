@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from lychgate_tools.tlc.java import run
-from lychgate_tools.tlc.output import one_line
+from lychgate_tools.tlc.output import TlcVerdict, rejected
 from lychgate_tools.tlc.runner import place
 from lychgate_tools.tlc.spec_text import Source
 from lychgate_tools.tlc.toolchain import Toolchain, environment
@@ -26,6 +26,17 @@ CONSTANT, STATE, ACTION, TEMPORAL = range(4)
 _TIMEOUT_S = 600
 # SANY exports the string "\f" as `&#12;`, but XML forbids most control characters.
 _CHARACTER_REFERENCE = re.compile(rb"&(?=#\d+;)")
+# This says where each kind of definition has its body. A named theorem can serve as a formula too.
+_BODIES = {"UserDefinedOpKind": "body/*", "TheoremDefNode": "*[level]"}
+_REJECTION = re.compile(rb"\*\*\* ?(Errors|Abort messages|Parse Error)|Fatal errors")
+
+
+class ParseError(UserError):
+    """SANY rejects a module, so there is nothing to search."""
+
+    def __init__(self, root: str, verdict: TlcVerdict) -> None:
+        super().__init__(f"{root} does not parse: {verdict.detail}", ExitCode.FAILED)
+        self.verdict = verdict
 
 
 @dataclass(frozen=True)
@@ -80,7 +91,6 @@ class Parsed:
 
     definitions: Mapping[str, Definition]
     visible: Sequence[str]  # These are the root module and those that it extends.
-    undefined: frozenset[str]  # These are the ids of all parameters, constants and variables.
 
     def named(self, name: str) -> Definition | None:
         """Return the definition that the root module sees under this name, or None."""
@@ -91,7 +101,7 @@ class Parsed:
 
 
 def parse(tools: Toolchain, modules: Mapping[str, str], root: str) -> Parsed:
-    """Run SANY on `root`. Raise `UserError` with its message if the module does not parse."""
+    """Run SANY on `root`. Raise `ParseError`, or `UserError` if only the export fails."""
     private = Path(tempfile.mkdtemp(prefix="lychgate-sany-"))
     try:
         place(private, modules)
@@ -99,15 +109,21 @@ def parse(tools: Toolchain, modules: Mapping[str, str], root: str) -> Parsed:
         start = exported.find(b"<?xml")
         if start < 0:  # The exporter does not say what is wrong, but SANY itself does.
             output = _java(tools, private, "tla2sany.SANY", f"{root}.tla")
-            reason = one_line(output.decode("utf-8", "replace"))
-            raise UserError(f"{root} does not parse: {reason}", ExitCode.FAILED)
+            if not _REJECTION.search(output):
+                raise UserError(f"SANY cannot export the syntax tree of {root}")
+            raise ParseError(root, rejected(output.decode("utf-8", "replace")))
     finally:
         shutil.rmtree(private, ignore_errors=True)
-    return read(exported[start:], Source(modules).extended(root))
+
+    try:
+        return read(exported[start:], Source(modules).extended(root))
+    except (RecursionError, ElementTree.ParseError) as error:
+        raise UserError(f"we cannot read the syntax tree of {root} ({error})") from error
 
 
 def _java(tools: Toolchain, private: Path, *command: str) -> bytes:
-    java = [str(tools.java), "-Xss8m", "-XX:TieredStopAtLevel=1"]
+    # In so short a run, the optimising compiler and the default collector cost more than they save.
+    java = [str(tools.java), "-Xss8m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
     try:
         return run(java, tools.jar, private, command, environment(), _TIMEOUT_S).stdout
     except subprocess.TimeoutExpired as error:
@@ -125,15 +141,14 @@ def read(xml: bytes, visible: Sequence[str]) -> Parsed:
 
     definitions = {}
     for uid, symbol in symbols.items():
-        body = symbol.find("body/*")
-        if symbol.tag == "UserDefinedOpKind" and body is not None:
+        body = symbol.find(_BODIES[symbol.tag]) if symbol.tag in _BODIES else None
+        if body is not None:
             level = int(symbol.findtext("level", "0"))
             own = tuple(each.text or "" for each in symbol.iterfind("params/*/*/UID"))
             tree = _node(body, names)
             definitions[uid] = Definition(names[uid], _place(symbol), level, tree, own)
 
-    undefined = [uid for uid in symbols if symbols[uid].tag in ("FormalParamNode", "OpDeclNode")]
-    return Parsed(definitions, visible, frozenset(undefined))
+    return Parsed(definitions, visible)
 
 
 def _place(element: ElementTree.Element) -> TextSpan:
