@@ -2,7 +2,8 @@
 
 A line that is in the program's files at two successive reports must be in some file in every crash
 state between them. That fails if a program removes a job from one file before it has safely added
-the job to another, although each file alone is always its old or its new version.
+the job to another, although each file alone is always its old or its new version. Equal lines only
+suggest a move, and data can move in other forms, so neither a finding nor a pass is certain.
 
 The rule of `rule.py` protects the lines that stay in their file. One that moves is at risk only
 after its source has changed, and before its target is durable. A correct handoff has no such
@@ -61,9 +62,8 @@ def judge_handoffs(
         ]
         verdict.undecided.append(search.finding(cut, affected))
         verdict.not_judged.append(
-            f"Only the program knows whether it needs the lines that move from {move.source.path} "
-            f"to {move.target.path}. If it does not, or if they are equal by chance, name a "
-            "checker with --check."
+            f"Only the program knows whether it moves data from {move.source.path} to "
+            f"{move.target.path}. Name a checker with --check."
         )
         return
 
@@ -183,12 +183,13 @@ class _Search:
 
         source, target = self._move.source.path, self._move.target.path
         return Finding(
-            f"A line that moves from {source} to {target} may be lost in a power cut:",
+            f"A line that seems to move from {source} to {target} may be lost in a power cut:",
             [Outcome(f"{line!r} is in no file", file_systems)],
             self._run,
             cut,
-            advice=f"Add the line to {target}, and fsync that file and its directory, before you "
-            f"remove the line from {source}. A crash can then leave it in both, which the program "
-            "must tolerate.",
+            advice="This is only a suspicion, since the line may be a backup, or equal by chance. "
+            f"If the program does move it, add it to {target}, and fsync that file and its "
+            f"directory, before you remove it from {source}. A crash can then leave it in both, "
+            "which the program must tolerate.",
             paths=[source, target],
         )

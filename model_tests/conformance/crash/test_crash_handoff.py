@@ -9,7 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from lychgate_conformance.crash_tester.findings import CrashVerdict
@@ -74,7 +74,7 @@ def crash(script, *options):
 def test_a_lost_line_is_shown(script, options, kill_is_enough, place, capfd):
     assert crash(script, "--json", *options) == 2
     undecided = json.loads(capfd.readouterr().out)["undecided"]
-    [finding] = [it for it in undecided if it["problem"].startswith("A line that moves")]
+    [finding] = [it for it in undecided if it["problem"].startswith("A line that seems to move")]
 
     assert finding["outcomes"][0]["text"] == "'job 1' is in no file"
     assert finding["kill_is_enough"] is kill_is_enough
@@ -83,13 +83,14 @@ def test_a_lost_line_is_shown(script, options, kill_is_enough, place, capfd):
 
 
 @needs_strace
-def test_the_finding_names_the_files_and_the_right_order(place, capfd):
+def test_the_finding_names_the_files_and_the_order_for_a_real_move(place, capfd):
     assert crash(REMOVE + ADD) == 2
     out = " ".join(capfd.readouterr().out.split())
-    assert "A line that moves from waiting to dead may be lost" in out
+    assert "A line that seems to move from waiting to dead may be lost" in out
     assert "'job 1' is in no file (on ext4, xfs, btrfs)" in out
     assert "rename waiting.tmp -> waiting" in out
-    assert "fix: Add the line to dead, and fsync" in out
+    assert "fix: This is only a suspicion" in out
+    assert "If the program does move it, add it to dead, and fsync" in out
 
 
 @needs_strace
@@ -102,6 +103,13 @@ def test_the_finding_names_the_files_and_the_right_order(place, capfd):
         ({}, "mv waiting done; sync done ."),
         ({}, "mv waiting claimed; sync .; mv claimed done; sync done ."),
         ({}, "ln waiting done; sync done; rm waiting; sync ."),
+        # A backup by a hard link needs no sync of its own, also if it replaces an older one.
+        ({}, "ln waiting old; " + REMOVE),
+        ({"old": "job 9\n"}, "ln waiting old.tmp; mv old.tmp old; " + REMOVE),
+        ({"old": "job 9\n"}, "ln waiting old.tmp; mv old.tmp old; save waiting 'job 9'"),
+        ({}, "ln waiting done; " + REMOVE + "sync done"),
+        # This loses a job, but not a whole line.
+        ({"a": "[1, 2]", "b": "[0]"}, "save a [2]; save b '[0, 1]'"),
         ({"all": "job 1\n"}, REMOVE + ADD),
         ({"a": "[]\n\n", "b": "[1]\n"}, r"save a '[2]\n'; save b '[]\n\n'"),
         (
@@ -114,7 +122,9 @@ def test_a_pass_says_what_was_judged(before, script, place, capfd):
     for name, text in before.items():
         (place / name).write_text(text)
     assert crash(script) == 0
-    assert "each alone, and no line lost between them" in capfd.readouterr().out.splitlines()[-1]
+    out = " ".join(capfd.readouterr().out.split())
+    assert "needs --check: data that moves between files (only whole, unchanged lines were" in out
+    assert "changed files, each alone (" in out
 
 
 def _run(disk: Recorder) -> ProgramRun:
@@ -211,6 +221,9 @@ def _lines_by_path(state):
     st.lists(STEPS, min_size=2, max_size=4),
     st.sampled_from(sorted(VERDICT_MODELS)),
 )
+@example(
+    {"a": b"x\n"}, [("rename", "a", "b", b"", False), ("save", "a", "a", b"", False)], "portable"
+)
 def test_the_handoff_rule_equals_brute_force(start, steps, model_name):
     model = VERDICT_MODELS[model_name]
     disk = crash_state_of(start).mount()
@@ -220,17 +233,25 @@ def test_the_handoff_rule_equals_brute_force(start, steps, model_name):
     disk.ack("exit")
 
     run = _run(disk)
-    reported = [_lines_by_path(run.replay.files(Cut(at))) for at in (0, *run.replay.reports)]
+    reports = [Cut(at) for at in (0, *run.replay.reports)]
+    reported = [_lines_by_path(run.replay.files(cut)) for cut in reports]
+    inodes = [{path: it.inode for path, it in run.replay.tree(cut).items()} for cut in reports]
 
     def lost(at, state):
-        """Return the lines that a state loses, and those of them that stay in no one file."""
+        """Return the lines that a state loses, and those of them that move."""
         count = run.replay.reported(at)
         before, after = reported[count], reported[count + 1]
         needed = set().union(*before.values()) & set().union(*after.values())
         missing = needed.difference(*_lines_by_path(state).values())
-        return missing, missing.difference(
-            *(before[it] & after[it] for it in before if it in after)
-        )
+
+        moving = set(missing)
+        staying = before.keys() & after.keys()
+        old, new = ({path: it[path] for path in staying} for it in inodes[count : count + 2])
+        for path in staying:
+            is_backed_up = old[path] in inodes[count + 1].values()
+            is_backup = new[path] in old.values()
+            moving -= before[path] if is_backed_up or is_backup else before[path] & after[path]
+        return missing, moving
 
     atomic = replace(model, split_cross_rename=False)
     losses = [
@@ -239,7 +260,9 @@ def test_the_handoff_rule_equals_brute_force(start, steps, model_name):
         for state in Moment(disk, atomic, at).states()
     ]
     verdict = judge(run, model)
-    handoffs = [it for it in verdict.undecided if it.problem.startswith("A line that moves")]
+    handoffs = [
+        it for it in verdict.undecided if it.problem.startswith("A line that seems to move")
+    ]
 
     if any(missing for missing, _ in losses):
         assert verdict.findings or verdict.not_judged
