@@ -59,7 +59,7 @@ def test_a_plain_queue_without_files_is_not_read_from_files(tmp_path: Path) -> N
     assert backend is not None
     first, second = (cast(ServedQueue, backend(str(tmp_path), "jobs-")) for _ in range(2))
     ids = [first.add_task(number) for number in range(3)]
-    first.remove_task(ids[0])
+    first.pop()
     assert second.pending_tasks() == first.pending_tasks() == [(ids[1], 1, None), (ids[2], 2, None)]
 
 
@@ -72,15 +72,6 @@ def test_a_plain_queue_without_files_gets_no_id_twice(tmp_path: Path) -> None:
 
     report = run(Target(Elsewhere), Options(["calls"], "task:b exit task:b"))
     assert report.exit_code == 0, as_text(report)
-
-
-def test_a_plain_queue_of_several_processes_is_told_which_methods_it_needs() -> None:
-    class Shared(Fifo):
-        capabilities = {"multi_process": True}
-
-    [finding] = run(Target(Shared), Options(scenario="open 2/task:a task:b done:b")).findings
-    assert "pop() returned" in finding.text
-    assert "offer add_task and pending_tasks" in finding.text
 
 
 def test_a_worker_runs_no_finalizer_of_the_program_that_calls_the_suite(tmp_path: Path) -> None:

@@ -1,16 +1,22 @@
 """The suite uses a plain store as its user does: with coroutines, and again after an error."""
 
 import asyncio
-import errno
+import re
 import sqlite3
-from contextlib import closing
+from pathlib import Path
 
 import pytest
 
 from examples.plain_sqlite import Fifo, KeyValue
 from lychgate_conformance import Options, Target, run
-from lychgate_conformance.adapter.plain_store import Queue, Unsupported, WrongPop, wrapped
+from lychgate_conformance.adapter.plain_store import Queue, wrapped
+from lychgate_conformance.contract.scenario import scenario
+from lychgate_conformance.errors import AdapterError
+from lychgate_conformance.execution.runner import run_scenario
+from lychgate_conformance.mutants import catalogue
 from lychgate_conformance.report.text import as_text
+from lychgate_conformance.suite import opened
+from lychgate_selftest.stores.queues import SegmentQueue
 from model_tests.harness.needs import needs_injector
 
 
@@ -37,16 +43,106 @@ async def open_fifo(path):
     return AsyncFifo(path)
 
 
-@pytest.mark.parametrize("store", [AsyncFifo, AsyncKeyValue, wrapped(Queue, open_fifo)])
+@pytest.mark.parametrize("store", [AsyncFifo, AsyncKeyValue, open_fifo, wrapped(Queue, open_fifo)])
 def test_a_plain_store_may_have_coroutines(store):
     report = run(Target(store), Options(["calls"], "task:a task:b pending done:a exit"))
     assert report.exit_code == 0, as_text(report)
-    assert "remove_task" not in report.unsupported
+    assert re.findall(r"\w+_tasks?\b", as_text(report)) == []
 
 
 def test_a_plain_store_with_coroutines_gets_no_threads():
     report = run(Target(AsyncKeyValue, {"multi_thread": True}), Options(["threads"]))
     assert report.exit_code == 2 and "lacks the feature parallel" in as_text(report)
+
+
+async def open_plain_fifo(path):
+    return Fifo(path)
+
+
+def test_a_plain_store_whose_factory_is_a_coroutine_gets_no_threads_either():
+    report = run(
+        Target(wrapped(Queue, open_plain_fifo), {"multi_thread": True}), Options(["threads"])
+    )
+    assert report.exit_code == 2 and "lacks the feature parallel" in as_text(report)
+
+
+def test_a_store_that_a_coroutine_opens_keeps_the_capabilities_of_its_class():
+    with opened(Target(open_fifo)) as backend:
+        assert backend.capabilities.is_plain_queue and backend.capabilities.survives_host_crash
+
+
+def test_a_coroutine_that_cannot_open_its_store_is_named():
+    async def fails(path):
+        raise OSError("no room")
+
+    with pytest.raises(AdapterError, match="cannot open and close a new store: OSError: no room"):
+        run(Target(fails), Options(["calls"], "add-task"))
+
+
+class LastInFirstOut(SegmentQueue):
+    def load(self):
+        super().load()
+        self.items.reverse()
+
+
+class RepeatsWhenEmpty(SegmentQueue):
+    last = None
+
+    def pop(self):
+        self.last = super().pop() or self.last
+        return self.last
+
+
+@pytest.mark.parametrize(
+    ("store", "calls", "text"),
+    [
+        (LastInFirstOut, "task:a task:b exit done", "'a#1' is lost or stuck"),
+        (LastInFirstOut, "task:a task:b", "'b#2' comes out before an older one"),
+        (RepeatsWhenEmpty, "task:a done done", "'a#1' is there, although it was removed"),
+    ],
+)
+def test_each_pop_returns_the_oldest_item_or_none(store, calls, text):
+    [finding] = run(Target(store), Options(["calls"], calls, shrinks=False)).findings
+    assert text in finding.text
+
+
+def test_several_processes_may_share_a_plain_queue():
+    target = Target(Fifo, {"multi_process": True})
+    report = run(target, Options(["calls"], "open 2/task:a task:b done 2/done done"))
+    assert report.exit_code == 0, as_text(report)
+
+
+@needs_injector
+@pytest.mark.parametrize(
+    ("mutant", "name", "title"),
+    [
+        ("items-popped-at-once", "remove-task", "kill pop lost"),
+        ("keys-deleted-first", "add-task-again", "kill put lost"),
+    ],
+)
+def test_a_report_on_a_plain_store_has_the_names_of_its_methods(mutant, name, title):
+    with catalogue()[mutant].running() as store:
+        report = run(Target(store), Options(["kill"], name, fail_fast=True, shrinks=False))
+    assert title in as_text(report)
+    assert re.findall(r"\w+_tasks?\b", as_text(report)) == []
+
+
+def test_a_scenario_that_would_call_no_method_is_left_out():
+    report = run(Target(KeyValue), Options(["calls"], "add-task,add-dead"))
+    assert report.exit_code == 0 and re.search(r"not run: +add-dead", as_text(report))
+
+
+@needs_injector
+def test_the_faults_in_open_go_to_the_queue_and_not_to_its_wrapper():
+    class Quiet(SegmentQueue):
+        def __init__(self, path):
+            self.folder = Path(path)
+            self.folder.mkdir(exist_ok=True)
+            self.is_current = False
+
+    with opened(Target(Quiet)) as backend:
+        calls = run_scenario(backend, scenario("task:a exit | open |")).system_calls
+    assert {call.path for call in calls if "p-store" in call.path} == {"store/p-store"}
 
 
 class Cached(Fifo):
@@ -97,44 +193,6 @@ class SeemsEmpty(Fifo):
         return None if self.is_broken else super().pop()
 
 
-def after_a_failed_push(store, directory):
-    """Return a wrapped queue that has got the items a, b and c, but has failed to write b."""
-
-    def fail(*_):
-        raise OSError(errno.ENOSPC, "the disk is full")
-
-    queue = Queue(store, str(directory), "p-")
-    queue.add_task(1, task_id="a")
-    with pytest.MonkeyPatch.context() as patch, pytest.raises(OSError, match="full"):
-        patch.setattr(Fifo, "change", fail)
-        queue.add_task(2, task_id="b")
-    queue.add_task(3, task_id="c")
-    return closing(queue)
-
-
-def test_a_queue_keeps_its_memory_after_an_error(tmp_path):
-    with after_a_failed_push(Cached, tmp_path) as queue:
-        queue.remove_task("a")
-        with pytest.raises(Unsupported, match="failed call"):
-            queue.remove_task("c")
-        assert queue.pending_tasks() == []  # The pop of b has deleted c.
-
-
-def test_a_failed_push_need_not_have_an_effect(tmp_path):
-    with after_a_failed_push(Fifo, tmp_path) as queue:
-        queue.remove_task("a")
-        with pytest.raises(Unsupported):
-            queue.remove_task("b")  # A pop might take c instead.
-        queue.remove_task("c")
-        assert queue.pending_tasks() == []
-
-
-def test_a_wrong_pop_after_an_error_is_named(tmp_path):
-    with after_a_failed_push(SeemsEmpty, tmp_path) as queue:
-        with pytest.raises(WrongPop, match="returned None"):
-            queue.remove_task("a")
-
-
 @pytest.mark.slow
 @needs_injector
 @pytest.mark.parametrize(
@@ -143,10 +201,28 @@ def test_a_wrong_pop_after_an_error_is_named(tmp_path):
         (Fifo, set()),
         (Refusing, set()),
         (Cached, {"lost", "came-back"}),
-        (SeemsEmpty, {"wrong-result"}),
+        (SeemsEmpty, {"lost"}),
     ],
 )
 def test_a_queue_may_refuse_calls_after_an_error_but_not_go_wrong(store, effects):
     report = run(Target(store), Options(["error"], "go-on-in-order", shrinks=False))
     found = {title.effect for finding in report.findings for title in finding.signatures}
     assert (found, report.exit_code) == (effects, 1 if effects else 0), as_text(report)
+
+
+def test_a_queue_without_fsyncs_must_still_pop_its_items():
+    class StuckAfterAPush(Fifo):
+        capabilities = {"survives_host_crash": True, "fsync_policy": "never"}
+
+        def push(self, text):
+            super().push(text)
+            self.pop = lambda: None
+
+    report = run(Target(StuckAfterAPush), Options(["calls"], "task:a done:a"))
+    assert "is lost or stuck" in " ".join(as_text(report).split())
+
+
+@pytest.mark.parametrize("store", [Fifo, KeyValue])
+def test_a_plain_store_may_own_its_tasks(store):
+    owner = type("Owner", (store,), {"capabilities": {"pending_scope": "owned_all"}})
+    assert run(Target(owner), Options(["calls"], "remove-task")).exit_code == 0

@@ -87,9 +87,11 @@ def test_a_job_that_arrives_later_ends_the_run(tmp_path: Path) -> None:
     assert not (tmp_path / "aged").exists()
 
 
-@pytest.mark.parametrize("uses_path", [True, False])
+@pytest.mark.parametrize(
+    ("uses_path", "form"), [(True, "{}"), (False, "{}"), (True, '["{}", "like ours", null]')]
+)
 def test_a_plain_queue_that_ignores_its_path_is_not_drained(
-    uses_path: bool, tmp_path: Path
+    uses_path: bool, form: str, tmp_path: Path
 ) -> None:
     class OneQueue(Fifo):
         capabilities = {"uses_path": uses_path}
@@ -97,11 +99,12 @@ def test_a_plain_queue_that_ignores_its_path_is_not_drained(
         def __init__(self, path: str) -> None:
             super().__init__(str(tmp_path / "orders"))
 
+    first, second = form.format("first"), form.format("second")
     with closing(OneQueue("")) as orders:
-        orders.push("first")
-        orders.push("second")
+        orders.push(first)
+        orders.push(second)
 
-    with pytest.raises(AdapterError, match="has pushed it back|requeued"):
+    with pytest.raises(AdapterError, match="has pushed back"):
         run(Target(OneQueue), Options(["calls"]))
     with closing(OneQueue("")) as orders:
-        assert [orders.pop() for _ in range(3)] == ["second", "first", None]
+        assert [orders.pop() for _ in range(3)] == [second, first, None]

@@ -133,7 +133,10 @@ def test_a_power_cut_tells_a_server_that_syncs_from_one_that_does_not(
 @pytest.mark.timed
 @pytest.mark.parametrize(
     ("setup", "said"),
-    [("sleep 600; true", "timed out"), ("sleep 600 & echo no room; exit 5", "code 5: 'no room'")],
+    [
+        ("sleep 600; true", "timed out"),
+        ("sleep 600 & echo no room; exit 5", "code 5: no room (program: sh)"),
+    ],
     ids=["hangs", "fails"],
 )
 def test_the_set_up_of_a_server_leaves_no_child(

@@ -23,7 +23,7 @@ from lychgate.disk.format import (
     wal_add_line,
     wal_remove_line,
 )
-from lychgate.queue.job import Job, to_json
+from lychgate.queue.job import Job, to_json, with_own_arguments
 from lychgate.records import ERROR_TEXT_MAX, JSON, Undecodable
 from model_tests.harness.paths import ROOT
 
@@ -100,7 +100,7 @@ def test_names(tmp_path: Path) -> None:
 def test_job() -> None:
     start = datetime(2027, 3, 27, 9, tzinfo=ZoneInfo("Europe/Berlin"))
     job = Job("shop.send", [start], {"to": "ada"}, 1767225600.25)
-    assert examples("text")[0] == JSON.dumps(to_json(job)).decode()
+    assert examples("text")[0] == JSON.dumps(to_json(with_own_arguments(job))).decode()
 
     required_or_not = re.findall(r"^\| (.*) \| (?:yes|no) \|", PAGE, re.MULTILINE)
     assert set(Job._fields) <= set(re.findall(r"\w+", " ".join(required_or_not)))

@@ -11,6 +11,7 @@ from dataclasses import replace
 from random import Random
 
 from lychgate_conformance.contract.capabilities import Capabilities
+from lychgate_conformance.contract.flow import Flow
 from lychgate_conformance.contract.scenario import (
     CHILD,
     ConcurrentScenario,
@@ -73,6 +74,32 @@ def for_forks(
     return _short(capabilities, [parent, _in_child(child + parse_operations("close"))], rng)
 
 
+def for_plain_queue(
+    capabilities: Capabilities, callers: list[int], rng: Random, number: int
+) -> ConcurrentScenario:
+    """Return a scenario in which each of these workers pushes and pops. Threads are worker 1.
+
+    A long one begins with an item for each pop, so that no result depends on a concurrent push.
+    """
+    is_long = number % _CYCLE == 0
+    pairs = 2 * _TURNS if is_long else 1
+
+    plans = []
+    for worker in callers:
+        words = [f"task:w*{rng.randint(0, 10_000)}" for _ in range(pairs)] + ["done"] * pairs
+        rng.shuffle(words)
+        if worker == CHILD:  # A child runs no exit handler.
+            words.append("close")
+        plans.append(parse_operations(" ".join(f"{worker}/{word}" for word in words)))
+
+    if is_long:
+        return _long(capabilities, "task:a*5000 " * pairs * len(callers), [Round(plans)], rng)
+
+    garbage = "task:p*10000 done " * rng.randrange(12)
+    backlog = "task:a*3000 " * rng.randrange(6)
+    return ConcurrentScenario(parse_operations(garbage + backlog), [Round(plans)])
+
+
 def _in_child(operations: Operations) -> Operations:
     return tuple(replace(operation, worker=CHILD) for operation in operations)
 
@@ -102,7 +129,7 @@ def _own_work(
         parts.append(f"task:g{key}{turn} handoff:g{key}{turn}")  # This needs no earlier result.
     rng.shuffle(parts)
 
-    # The first task stays, so a plain queue never has to pop items whose order nobody knows.
+    # The first task stays, and has an id that the store has chosen.
     return parse_operations(f"task {' '.join(parts)}")
 
 
@@ -113,8 +140,9 @@ def _short(capabilities: Capabilities, plans: list[Operations], rng: Random) -> 
         before = f"4/task:h 4/pending wait tick {before} wait"
 
     # With luck, this garbage brings a store so near to a compaction that the plans start it.
-    garbage = rng.choice(["task:p*10000 done:p ", "dead:p*10000 drop:p "]) * rng.randrange(12)
-    return ConcurrentScenario(parse_operations(garbage + before), [Round(plans)], _options(rng))
+    garbage = rng.choice(["task:p*10000 claim done:p ", "dead:p*10000 drop:p "]) * rng.randrange(12)
+    operations = Flow(capabilities).operations(garbage) + parse_operations(before)
+    return ConcurrentScenario(operations, [Round(plans)], _options(rng))
 
 
 def _options(rng: Random) -> dict[str, int]:

@@ -8,13 +8,21 @@ from __future__ import annotations
 
 import string
 from collections.abc import Iterator
-from dataclasses import replace
 from random import Random
 
 from lychgate_conformance.contract import swarm
 from lychgate_conformance.contract.capabilities import Capabilities
 from lychgate_conformance.contract.claims import STEP_S
-from lychgate_conformance.contract.scenario import Operation, Operations, Scenario
+from lychgate_conformance.contract.flow import Flow
+from lychgate_conformance.contract.scenario import (
+    HELD,
+    NEWEST,
+    OLDEST,
+    Operation,
+    Operations,
+    Scenario,
+    parse_operations,
+)
 from lychgate_conformance.contract.values import AFTER_KEY, HOUR_MS
 
 _LENGTHS = (100, 200, 400)
@@ -37,8 +45,8 @@ def of_task_store(capabilities: Capabilities, has_give_up: bool, rng: Random) ->
     keys = _keys(rng.choice((1, 2, 3, 4, 8, 20, 100)))
     every_task_done = " ".join(f"done:{key}" for key in keys)
     usual = ["task:{key}*{size}{due}", "done:{key}"]
-    if rng.random() < 1 / 5:  # Only this gives a plain queue much to do.
-        usual = ["task:new*{size}{due}", "done:oldest", "task:new*{size}{due} done:oldest"]
+    if rng.random() < 1 / 5:  # The store serves as a queue.
+        usual = ["task:new*{size}{due}", "done:next", "task:new*{size}{due} done:next"]
     others = [
         "task:{key},task={value}{due}",
         "task:{key},task={value}{due} pending",
@@ -64,7 +72,7 @@ def of_task_store(capabilities: Capabilities, has_give_up: bool, rng: Random) ->
         "upkeep": ("tick", "sync"),
     }
     drawn = swarm.history(rng, usual, others, arguments, length)
-    operations = tuple(_first_in_first_out(drawn, backlog_max=len(keys)))
+    operations = tuple(Flow(capabilities).in_order(drawn, backlog_max=len(keys)))
     if capabilities.pending_scope == "owned_all":
         operations = tuple(_reading_first(operations))
 
@@ -72,23 +80,26 @@ def of_task_store(capabilities: Capabilities, has_give_up: bool, rng: Random) ->
     return Scenario(operations, options=options, is_of_swarm=True)
 
 
-def _first_in_first_out(operations: Operations, backlog_max: int) -> Iterator[Operation]:
-    """Give each `task:new` an id that was never used, and each `done:oldest` the oldest of those.
+def of_plain_queue(capabilities: Capabilities, rng: Random) -> Scenario:
+    """Draw a history in which a plain queue fills and drains, and is popped while it is empty."""
+    length = _length(rng)
+    backlog_max = rng.choice((2, 8, 20, 50, 120))
+    push = "task:new*{size} "
+    pop = "done:next "
+    usual = [push, pop, push + pop, push * (backlog_max // 2)]
+    others = [push * 4, pop * 4, pop * (backlog_max // 2), "pending"]
+    drain = pop * backlog_max + "done"
+    others += [drain, f"{drain} close"]
 
-    A `task:new` also removes the oldest task if the backlog would otherwise be too large.
-    """
-    added = removed = 0
-    for operation in operations:
-        if operation.key == "new":
-            added += 1
-            yield replace(operation, key=f"n{added}")
-        elif operation.key != "oldest":
-            yield operation
+    arguments: swarm.Arguments = {
+        "worker": _workers(rng, capabilities, (1, 2, 2, 3)),
+        "size": swarm.sizes(rng, _largest_size(backlog_max // 4 + 1, length)),
+    }
+    drawn = swarm.history(rng, usual, others, arguments, length)
 
-        backlog = added - removed
-        if backlog > backlog_max or (backlog > 0 and operation.key == "oldest"):
-            removed += 1
-            yield Operation(operation.worker, "done", f"n{removed}")
+    # Only a pop shows what the queue has in its memory, so every second history ends with a drain.
+    drawn += parse_operations(rng.choice(("", drain)))
+    return Scenario(tuple(Flow(capabilities).in_order(drawn, backlog_max)), is_of_swarm=True)
 
 
 def _reading_first(operations: Operations) -> Iterator[Operation]:
@@ -106,15 +117,23 @@ def _reading_first(operations: Operations) -> Iterator[Operation]:
 
 
 def of_claiming_store(capabilities: Capabilities, has_give_up: bool, rng: Random) -> Scenario:
-    """Draw a history for a store whose workers claim their tasks."""
-    length = rng.choice(_LENGTHS) // 2  # Such a store is often a server, whose calls are slower.
-    keys = _keys(rng.choice((1, 2, 3, 4, 4, 12, 60)))
+    """Draw a history for a store whose workers claim their tasks, and finish most of them."""
+    flow = Flow(capabilities)
+    length = rng.choice(_LENGTHS) * 2 // 5  # Such a store is often a server, whose calls are slow.
+    keys = _keys(rng.choice((1, 2, 3, 4, 4, 12, 30, 60)))
     workers = _workers(rng, capabilities, (1, 2, 2, 3, 3))
-    usual = ["task:{key}*{size}", "tick pending {outcome}:held"]
+
+    # Either the ids recur, or each task is new, and the backlog has as many as there are keys.
+    reuses_ids = capabilities.caller_ids and rng.random() < 2 / 3
+    key = "{key}" if reuses_ids else "new"
+    add = f"task:{key}*{{size}}"
+    usual = [add, "tick pending done:held", f"{add} pending done:{{which}}"]
     others = [
-        "task:{key}*{size} pending",
-        "later:{key}",
-        " ".join(f"task:{key}" for key in keys),
+        "tick pending {outcome}:held",
+        "pending {outcome}:{which}",
+        f"{add} pending",
+        f"later:{key}",
+        " ".join(f"task:{each if reuses_ids else key}" for each in keys[:20]),
         "pending",
         "tick",
         "pending {other}/pending {other}/pending",
@@ -124,20 +143,26 @@ def of_claiming_store(capabilities: Capabilities, has_give_up: bool, rng: Random
     ]
 
     outcomes = ["task", "later", "done", "dead"]
+    all_finish = " ".join(f"{worker}/done:held" for worker in workers)
     if len(keys) <= _FEW_KEYS:
         # The steady workers send a heartbeat whenever time has passed. The others become stale.
         steady = rng.sample(workers, rng.randrange(len(workers)))
-        others += ["task:{key},publish_at=null", "{outcome}:{key}", "{outcome}:held"]
+        heartbeats = " ".join(f"{worker}/tick" for worker in steady)
+        others += [f"wait {heartbeats}", f"wait {heartbeats} pending"]
+        others += [f"task:{key},publish_at=null", "{outcome}:{key}", "{outcome}:held"]
         others += ["wait*{steps}", "wait*{steps} tick", "wait*2 tick wait tick pending"]
         # A worker is so slow that another takes it for dead, or it really dies with its task.
-        others.append("task:{key} pending wait*2 {other}/tick {outcome}:held")
-        others.append("task:{key} pending kill wait*2 {other}/tick")
+        others.append(f"task:{key} pending wait*2 {{other}}/tick {{outcome}}:held")
+        others.append(f"task:{key} pending kill wait*2 {{other}}/tick")
         if has_give_up:
             others.append("handoff:held list")
     else:
-        steady = workers
-    heartbeats = " ".join(f"{worker}/tick" for worker in steady)
-    others += [f"wait {heartbeats}", f"wait {heartbeats} pending"]
+        # A store may ignore each outcome of a claim that has run out, so no worker keeps one long.
+        heartbeats = " ".join(f"{worker}/tick" for worker in workers)
+        usual.append(f"wait {heartbeats} pending {all_finish}")
+        others.append(f"{all_finish} wait*2 tick wait {heartbeats} pending")
+        if capabilities.heartbeats:
+            others.append(f"wait {heartbeats}")
 
     arguments: swarm.Arguments = {
         "worker": workers,
@@ -145,9 +170,11 @@ def of_claiming_store(capabilities: Capabilities, has_give_up: bool, rng: Random
         "key": keys,
         "size": swarm.sizes(rng, _largest_size(len(keys), length)),
         "outcome": swarm.some(rng, outcomes),
+        "which": swarm.some(rng, (OLDEST, NEWEST, HELD)),
         "steps": rng.choice(([2], [2, 6], [20])),  # A day has 36 steps.
     }
-    operations = _within_a_day(swarm.history(rng, usual, others, arguments, length))
+    drawn = swarm.history(rng, usual, others, arguments, length)
+    operations = _within_a_day(tuple(flow.in_order(drawn, backlog_max=len(keys))))
 
     options = {"batch_size": rng.choice((1, 2, 10, 2000, 2000))}
     return Scenario(tuple(operations), options=options, is_of_swarm=True)

@@ -55,7 +55,7 @@ def check_no_foreign_tasks(call: Call, history: Sequence[Call]) -> None:
 
     if foreign:
         raise ForeignTasks(
-            f"{call.method} has returned {short_list(foreign)}, "
+            f"{call.name} has returned {short_list(foreign)}, "
             "which the suite has not added to that store",
             "Unless the adapter changes both ids and values, that is somebody's real task. "
             "The suite may have added, claimed, removed or aged any task within its reach.",
@@ -76,6 +76,8 @@ def _returned_tasks(call: Call) -> list[tuple[Json, Json]]:
     match call.method, call.result:
         case "pending_tasks", list(tasks):
             return [(task["task_id"], task["task"]) for task in tasks]
+        case "pop", {"task_id": task_id, "task": value}:
+            return [(task_id, value)]
         case "list_dead_tasks", list(tasks):
             return [(task["task_id"], task["context"]) for task in tasks]
         case "items", list(items):

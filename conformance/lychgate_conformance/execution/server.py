@@ -24,9 +24,11 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from lychgate.log import escaped
 from lychgate_conformance.errors import AdapterError, UsageError
 from lychgate_conformance.linux.scratch import memory_directory, server_tempdir
 from lychgate_conformance.passwords import (
+    certain_secrets_in,
     refuse_hidden,
     secrets_of_server,
     without_passwords,
@@ -50,13 +52,16 @@ class ServerCommand:
     user: str = ""
     """The user who runs both commands, because some servers refuse to run as root."""
     start_limit_s: float = START_LIMIT_S
+    show_arguments: bool = False
+    """Whether reports may show the value of an option such as `--requirepass`."""
     prepared: Path | None = None
     """The directory that `setup` has filled. The function `prepared` sets this field."""
 
     @property
     def secrets(self) -> list[str]:
         """The passwords that the two commands name."""
-        return secrets_of_server(self.words + self.setup)
+        words = self.words + self.setup
+        return certain_secrets_in(words) if self.show_arguments else secrets_of_server(words)
 
     def options(self, secrets: Sequence[str]) -> tuple[str, ...]:
         """Return the options of `lychgate conform` that start this server, without `secrets`."""
@@ -85,7 +90,11 @@ class ServerCommand:
 
 
 def server_command(
-    server: str | None, setup: str | None, user: str | None, start_limit_s: float = START_LIMIT_S
+    server: str | None,
+    setup: str | None,
+    user: str | None,
+    start_limit_s: float = START_LIMIT_S,
+    show_arguments: bool = False,
 ) -> ServerCommand | None:
     """Parse the three options for a server. Return None without them, or raise UsageError."""
     if server is None:
@@ -97,7 +106,9 @@ def server_command(
         setup_words = shlex.split(setup or "")
     except ValueError as error:
         raise UsageError(f"the command of the server cannot be read: {error}") from error
-    return ServerCommand(tuple(words), tuple(setup_words), user or "", start_limit_s)
+    return ServerCommand(
+        tuple(words), tuple(setup_words), user or "", start_limit_s, show_arguments
+    )
 
 
 class ServerPlace:
@@ -185,9 +196,9 @@ class ServerPlace:
         return ""
 
     def start_error(self, problem: str) -> AdapterError:
-        """Return the error for a problem that `wait_until` has reported."""
-        message = f"the server `{self.command.words[0]}` did not start: {problem}"
-        return AdapterError(self.command.shown(message))
+        """Return the error for a problem from `wait_until`, which has no password any more."""
+        program = self.command.shown(self.command.words[0])
+        return AdapterError(f"the server `{program}` did not start: {problem}")
 
     def _listens(self) -> bool:
         is_unix = any("{socket}" in argument for argument in self.command.words)
@@ -197,8 +208,11 @@ class ServerPlace:
 
     def _last_log_line(self) -> str:
         log = (self.base / "log").read_text(errors="replace")
-        lines = self.command.shown(log).strip().splitlines()
-        return f"; its last line of output: {lines[-1][:300]!a}" if lines else ""
+        lines = log.strip().splitlines()
+        if not lines:
+            return ""
+        shown = self.command.shown(lines[-1])  # After the cut, a part of a password could show.
+        return f"; its last line of output: {shown[:300]!a}"
 
     def stop(self) -> str:
         """Stop the server and all that it has started. Return what went wrong, or ""."""
@@ -253,17 +267,15 @@ def _set_up(place: ServerPlace) -> None:
                     os.killpg(process.pid, signal.SIGKILL)
                 process.wait()
         except (OSError, subprocess.TimeoutExpired) as error:
-            raise AdapterError(
-                f"the set-up of the server failed: {command.shown(str(error))}"
-            ) from None
-
-        if code:
+            how, said = "failed", str(error)
+        else:
+            if code == 0:
+                return
             output.seek(0)
-            tail = command.shown(output.read().decode(errors="replace")).strip()[-300:]
-            raise AdapterError(
-                f"the set-up of the server ended with code {code}: {tail!a} "
-                f"(program: {command.shown(command.setup[0])})"
-            )
+            how, said = f"ended with code {code}", output.read().decode(errors="replace")
+
+    tail = command.shown(f"{said.strip()} (program: {command.setup[0]})")[-300:]
+    raise AdapterError(f"the set-up of the server {how}: {escaped(tail)}")
 
 
 @contextmanager

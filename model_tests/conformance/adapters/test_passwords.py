@@ -4,14 +4,23 @@ import json
 import shlex
 import sys
 from itertools import chain
+from urllib.parse import unquote
 
 import pytest
 
 from lychgate_conformance.errors import UsageError
 from lychgate_conformance.execution.server import server_command
-from lychgate_conformance.passwords import secrets_in, shown_command, without_passwords
+from lychgate_conformance.execution.target import Target
+from lychgate_conformance.passwords import (
+    refuse_hidden,
+    secrets_in,
+    secrets_of_server,
+    shown_command,
+    without_passwords,
+)
 from lychgate_tools.cli import main
 from model_tests.conformance.adapters.bad_adapter import bad_adapter
+from model_tests.conformance.inner_pytest import run_pytest
 from model_tests.harness.needs import needs_proc
 
 FORMS = [
@@ -125,6 +134,81 @@ def test_a_finding_is_repeated_once_the_argument_is_put_back(tmp_path, capsys):
         assert "replace each ***" in capsys.readouterr().err
         assert main(shlex.split(line.replace("***", "opensesame"))[1:]) == 1
         assert "replace each *** below" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(("verb", "exit_code"), [("hello", 3), ("remove_task", 1), ("none", 0)])
+def test_a_report_that_hides_something_names_the_option_once(verb, exit_code, tmp_path, capsys):
+    mistake = SAYS + ("sys.exit(said)" if verb == "hello" else FAILS)
+    command = bad_adapter(tmp_path, verb, mistake)
+    options = ["conform", "--only", "calls", "--scenario", "done:a"]
+
+    assert main([*options, "--", *command, "--mode=test"]) == exit_code
+    assert "".join(capsys.readouterr()).count("--show-arguments") == 1
+
+    assert main([*options, "--", *command, "--fast"]) == exit_code
+    assert "--show-arguments" not in "".join(capsys.readouterr())
+
+
+def test_an_error_stays_whole_if_the_arguments_are_shown(tmp_path, capsys):
+    command = [*bad_adapter(tmp_path, "hello", "sys.exit('see the latest docs')"), "--mode", "test"]
+    assert main(["conform", "--show-arguments", "--", *command]) == 3
+    error = " ".join(capsys.readouterr().err.split())
+    assert "--mode test` does not start" in error and "see the latest docs" in error
+
+
+def test_a_finding_with_its_arguments_can_be_pasted(tmp_path, capsys):
+    command = [*bad_adapter(tmp_path, "remove_task", SAYS + FAILS), "--mode=test"]
+    options = ["--scenario", "done:a", "--json", "--show-arguments"]
+    assert main(["conform", *options, "--", *command]) == 1
+    [finding] = json.loads(capsys.readouterr().out)["findings"]
+
+    for line in (finding["command"], finding["recheck"]):
+        assert main(shlex.split(line)[1:]) == 1
+        assert "***" not in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("password", ["opensesame", "open sesame", "open%73esame", "a/b@sesame"])
+@pytest.mark.parametrize(
+    "form",
+    [
+        "--db=pg://shop:{}@db/shop",
+        "pg://db?password={}&x=1",
+        "x://db?pwd={}",
+        "password='{}'",
+        "--password=a&{}",
+        'password = "{}"',
+    ],
+)
+def test_the_password_of_a_url_is_never_shown(form, password):
+    target = Target(("./adapter", "--mode", "test", form.format(password)), show_arguments=True)
+    assert "--mode test" in target.name and "esame" not in target.name
+    assert "esame" not in without_passwords(f"bad {password} {unquote(password)}", target.secrets)
+    with pytest.raises(UsageError, match="replace each"):
+        refuse_hidden(target.arguments)
+
+
+def test_the_plugin_names_its_own_option_and_obeys_it(tmp_path):
+    command = [*bad_adapter(tmp_path, "hello", "sys.exit('see the latest docs')"), "--mode", "test"]
+    options = ["-k", "calls", "-rN", f"--lychgate-backend=-- {shlex.join(command)}"]
+    hidden = run_pytest(tmp_path, *options).stdout
+    assert hidden.count("--lychgate-show-arguments") == 1 and "latest" not in hidden
+    shown = run_pytest(tmp_path, *options, "--lychgate-show-arguments").stdout
+    assert "see the latest docs" in shown and "***" not in shown
+
+
+def test_the_arguments_of_a_server_are_shown_on_request():
+    command = "./server --requirepass test --peer redis://:opensesame@db {dir} {port}"
+    server = server_command(command, None, None, show_arguments=True)
+    _, shown = server.options(server.secrets)
+    assert "--requirepass test" in shown and "sesame" not in shown
+
+
+@pytest.mark.parametrize("word", ["trust", "peer", "password", "md5", "scram-sha-256"])
+def test_a_method_of_initdb_is_a_password_after_another_option(word):
+    assert (
+        secrets_of_server(["./server", "--requirepass", word, f"PGPASSWORD={word}"]) == [word] * 2
+    )
+    assert secrets_of_server(["initdb", "--auth", word, f"--auth={word}"]) == []
 
 
 def shown_options(command, setup):

@@ -134,10 +134,9 @@ class SharedFifo:
 
 
 @pytest.mark.slow
-def test_a_plain_queue_is_not_read_while_others_use_it() -> None:
+def test_threads_and_children_may_push_and_pop_at_once() -> None:
     report = run(Target(SharedFifo), Options(["threads", "fork"]))
     assert report.exit_code == 0, as_text(report)
-    assert {"pending_tasks in threads", "pending_tasks after a fork"} <= set(report.unsupported)
 
 
 def test_a_key_may_be_deleted_between_its_listing_and_its_read(tmp_path: Path) -> None:

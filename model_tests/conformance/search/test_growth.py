@@ -5,6 +5,7 @@ The mutants of `segments.txt`, and `rotation-deletes-first`, show that it finds 
 
 from __future__ import annotations
 
+import os
 import re
 import time
 from itertools import islice
@@ -60,6 +61,19 @@ def test_a_compaction_that_does_not_repeat_is_not_tested(tmp_path: Path) -> None
     report = run(Target(CompactsOnce), Options(["kill"], "growth-tasks"))
     assert report.exit_code == 2
     assert any("could not interrupt the compaction" in one.reason for one in report.guarantees)
+
+
+@pytest.mark.slow
+def test_a_checkpoint_that_frees_nothing_need_not_repeat(tmp_path: Path) -> None:
+    class CheckpointsOnce(Segments):
+        def compact(self) -> None:
+            if not (tmp_path / "done").exists():
+                (tmp_path / "done").touch()
+                newest = self.segment(self.newest)
+                os.truncate(newest, newest.stat().st_size)
+
+    report = run(Target(CheckpointsOnce), Options(["calls"], "growth-tasks"))
+    assert report.exit_code == 0 and "it came at another call" in as_text(report)
 
 
 @pytest.mark.slow

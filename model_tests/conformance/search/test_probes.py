@@ -98,7 +98,7 @@ def titles(result: SweepResult) -> list[str]:
 def test_a_failure_after_a_mere_kill_fails_a_run_of_pause() -> None:
     report = run(Target(ExclusiveDraft), Options(["pause"], APPEND, fail_fast=True, shrinks=False))
     [finding] = report.findings
-    assert (finding.kind, finding.operation, finding.effect) == ("kill", "add_task", "raises")
+    assert (finding.kind, finding.operation, finding.effect) == ("kill", "put", "raises")
     assert str(finding.scenario).count("task:b") == 2, "only a probe repeats the call"
 
 
@@ -106,7 +106,7 @@ def test_error_reports_a_hang_after_a_kill_and_goes_on_with_its_other_kills() ->
     target = Target(AlsoMishandlesAnError, call_limit_s=1)
     result = recovery_sweep(target, Options(["error"], APPEND))
     assert result is not None
-    assert "kill add_task hangs (interrupted call)" in titles(result)
+    assert "kill put hangs (interrupted call)" in titles(result)
     assert "error open lost (interrupted call)" in titles(result)
 
 
@@ -114,5 +114,5 @@ def test_a_second_fault_that_hangs_ends_the_sweep_although_a_probe_has_hung_befo
     target = Target(AlsoHangsInItsRepair, call_limit_s=1)
     result = recovery_sweep(target, Options(["pause"], APPEND))
     assert result is not None
-    assert titles(result) == ["kill add_task hangs (interrupted call)", "pause open hangs (race)"]
+    assert titles(result) == ["kill put hangs (interrupted call)", "pause open hangs (race)"]
     assert result.tally.failed == 1 and result.tally.left_out > 0

@@ -13,7 +13,7 @@ from lychgate_conformance.contract.capabilities import Capabilities
 from lychgate_conformance.contract.claims import STEP_S
 from lychgate_conformance.contract.linearizability import Effect
 from lychgate_conformance.contract.profiles import scenarios_for
-from lychgate_conformance.contract.scenario import scenario
+from lychgate_conformance.contract.scenario import HELD, NEWEST, OLDEST, scenario
 from lychgate_conformance.errors import UsageError
 from lychgate_conformance.mutants import catalogue
 from lychgate_conformance.mutants.stores.control import Control
@@ -51,7 +51,7 @@ def test_each_history_has_its_own_calls_and_sizes(store):
     assert len(set(verbs)) > len(drawn) / 4
 
     adds = [[it for it in each.before if it.verb in ("task", "put")] for each in drawn]
-    key_counts = [len({add.key for add in each}) for each in adds]
+    key_counts = [len({add.key for add in each} - {HELD, OLDEST, NEWEST}) for each in adds]
     size_counts = [len({add.size for add in each}) for each in adds]
     assert min(key_counts) == 1 and max(key_counts) > 10
     assert min(size_counts) == 1 and max(size_counts) > 10

@@ -207,7 +207,7 @@ def _interruption(crashes: Crashes, cut: Cut) -> BadState:
         return _unfinished(crashes, cut, last, _is_torn(crashes, cut))
 
     last_finished = max(0, crashes.finished_calls(cut.at) - 1)
-    operation = crashes.run.history[last_finished].method
+    operation = crashes.run.history[last_finished].name
     text = f"Right after {operation} has replied, even a crash that loses no write does harm."
     return BadState(crashes, cut, operation, Cause(Trigger.KILL_BETWEEN_CALLS, text))
 
@@ -219,7 +219,7 @@ def _failed_sync(crashes: Crashes, cut: Cut) -> BadState:
         raise NotTested("an fsync has failed by itself. Check the disk, or give --path another.")
 
     injected = at_syncs[0]
-    operation = injected.call.method
+    operation = injected.call.name
     text = f"In {operation}, {fault_text(injected)}, so its data never reaches the disk."
     role = crashes.run.roles.of(injected.system_call.path, operation)
     return BadState(crashes, cut, operation, Cause(Trigger.FAILED_SYNC, text, role))

@@ -81,7 +81,7 @@ def _earliest(bad: BadState, sync: MissingSync) -> MissingSync:
 
     # The fsync of a file stays in its call, because a store may batch its writes on purpose. No
     # fsync moves into a call that was interrupted, because that call would not have reached it.
-    if sync.scope is Scope.DIR and call.method == bad.operation and not call.is_faulted:
+    if sync.scope is Scope.DIR and call.name == bad.operation and not call.is_faulted:
         return moved
     return sync
 
@@ -120,10 +120,10 @@ def _step(crashes: Crashes, sync: MissingSync, call: Call) -> tuple[_Place, str]
         after = pattern_of(crashes, previous)
         text += f" right after {system_call_text(crashes, previous.index)},"
     if isinstance(following, Ack):
-        text += f" before {call.method} returns"
+        text += f" before {call.name} returns"
     else:
-        text += f" before {call.method} calls {system_call_text(crashes, sync.at)}"
+        text += f" before {call.name} calls {system_call_text(crashes, sync.at)}"
 
     path = crashes.replay.path_of(sync.inode, sync.at)
-    role = crashes.run.roles.of(path, call.method)
-    return _Place(call.method, role, after), text
+    role = crashes.run.roles.of(path, call.name)
+    return _Place(call.name, role, after), text

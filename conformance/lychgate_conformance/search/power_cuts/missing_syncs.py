@@ -34,7 +34,7 @@ class MissingSyncPattern(NamedTuple):
 
 def pattern_of(crashes: Crashes, change: Change) -> MissingSyncPattern:
     """Describe a change by its kind, its operation, and the role that its file has then."""
-    operation = crashes.enclosing_call(change.index).method
+    operation = crashes.enclosing_call(change.index).name
     path = crashes.step_of(change.index).paths[-1]  # For a rename, this is the new name.
     role = crashes.run.roles.of(path, operation)
     return MissingSyncPattern(_loss_of(crashes, change), operation, role)

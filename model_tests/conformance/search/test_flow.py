@@ -1,0 +1,186 @@
+"""Work flows through each sort of store, even one that refuses all that its users would not do."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import islice
+from statistics import median
+from typing import Any
+
+import pytest
+
+from examples.plain_sqlite import KeyValue
+from lychgate import ClaimLost
+from lychgate_conformance import Kind, Options, Target, run
+from lychgate_conformance.adapter.plain_store import Unsupported
+from lychgate_conformance.contract.linearizability import Call
+from lychgate_conformance.contract.scenario import Scenario, scenario
+from lychgate_conformance.execution.runner import run_scenario, running
+from lychgate_conformance.execution.target import BackendUnderTest
+from lychgate_conformance.mutants.stores.control import Control
+from lychgate_conformance.report.data import as_json
+from lychgate_conformance.report.text import as_text
+from lychgate_conformance.search import budget
+from lychgate_conformance.search.plan import SwarmSweep, fit_to_capabilities
+from lychgate_conformance.suite import opened
+from lychgate_selftest.stores.queues import JobLog, SegmentQueue
+from lychgate_selftest.stores.segments import Segments
+from model_tests.conformance.job_table import JobTable, TwoTables
+from model_tests.harness.needs import needs_injector
+
+SLOW_SORTS = (Control, KeyValue, JobTable, TwoTables)
+SORTS = [JobLog, SegmentQueue, *(pytest.param(each, marks=pytest.mark.slow) for each in SLOW_SORTS)]
+REMOVALS = ("remove_task", "pop", "give_up")
+
+
+@pytest.fixture(params=SORTS, scope="module")
+def backend(request: pytest.FixtureRequest) -> Iterator[BackendUnderTest]:
+    with opened(Target(request.param)) as started:
+        yield started
+
+
+def removing_calls(history: Sequence[Call]) -> list[Call]:
+    """Return the calls that have removed a task which was there."""
+    live = set()
+    removing = []
+    for call in history:
+        if call.method == "add_task" and call.returned:
+            live.add(call.result)
+        elif call.method in REMOVALS and call.returned:
+            task_id = (call.result or call.request).get("task_id")
+            if task_id in live:
+                live.remove(task_id)
+                removing.append(call)
+    return removing
+
+
+def test_no_call_of_a_workload_is_refused(backend: BackendUnderTest) -> None:
+    for name, workload in backend.scenarios.workloads.items():
+        operations = (*workload.before, *islice(workload.operations(), 150))
+        history = run_scenario(backend, Scenario(operations)).history
+
+        assert [call.operation for call in history if call.has_failed] == [], name
+        assert len(removing_calls(history)) >= (3 if name == "dead" else 10), name
+
+
+def test_the_middle_part_of_each_scenario_has_an_effect(backend: BackendUnderTest) -> None:
+    targeted = {name: each.scenario for name, each in backend.scenarios.targeted.items()}
+    scenarios = {**backend.scenarios.short, **targeted}
+    scenarios.pop("stale-handoff", None)  # It is meant to be refused.
+
+    for name, each in scenarios.items():
+        fitted = fit_to_capabilities(backend, each)
+        with running(backend, Scenario((), options=fitted.options)) as runner:
+            runner.do(fitted.before)
+            start = len(runner.run.history)
+            runner.do(fitted.during)
+            history = list(runner.run.history)
+
+        middle = history[start:]
+        assert not any(call.has_failed for call in middle), name
+        if backend.capabilities.is_plain:  # The suite cannot know which methods another one lacks.
+            assert any(call.returned for call in middle), name
+        if any(call.method in REMOVALS for call in middle):
+            assert any(call in middle for call in removing_calls(history)), name
+
+
+def test_most_histories_finish_most_of_their_tasks(backend: BackendUnderTest) -> None:
+    shares = []
+    for number in range(1, 10):
+        drawn = SwarmSweep(Kind.CALLS, number).history(backend, Options())
+        history = run_scenario(backend, drawn).history
+        added = {call.result for call in history if call.method == "add_task"}
+        shares.append(len(removing_calls(history)) / len(added))
+    assert median(shares) > 1 / 2
+
+
+@pytest.mark.parametrize(
+    ("outcome", "positions"), [("held", [0, 1, 2]), ("oldest", [0]), ("newest", [2])]
+)
+def test_a_worker_finishes_each_task_that_has_had_one_key(
+    outcome: str, positions: list[int]
+) -> None:
+    with opened(Target(JobLog)) as backend:
+        text = f"task:b task:b task:a pending done:{outcome}"
+        history = run_scenario(backend, scenario(text)).history
+
+    ids = [call.result for call in history if call.method == "add_task"]
+    finished = [call.request["task_id"] for call in removing_calls(history)]
+    assert finished == [ids[position] for position in positions]
+
+
+def test_after_a_restart_a_workload_finishes_only_what_its_worker_holds() -> None:
+    with opened(Target(JobLog)) as backend:
+        history = run_scenario(backend, scenario("fill:fifo*9 exit fill:fifo*40,skip=9")).history
+    assert removing_calls(history) and not any(call.has_failed for call in history)
+
+
+@needs_injector
+def test_a_worker_gives_up_on_a_queue_that_never_opens() -> None:
+    with opened(Target(JobLog)) as backend:
+        text = f"task:a exit | open @3:break | {'task:b ' * 20}"
+        history = run_scenario(backend, scenario(text)).history
+    assert [call.method for call in history if call.has_failed] == ["open"] * 4
+
+
+class RefusesLargeTasks(JobLog):
+    def add_task(self, task: Any, **arguments: Any) -> str:
+        if len(task["pad"]) > 2000:
+            raise Unsupported("the task is too large")
+        return super().add_task(task, **arguments)
+
+    def remove_task(self, task_id: str) -> None:
+        if task_id == "0":
+            raise ClaimLost(task_id)
+        super().remove_task(task_id)
+
+
+@needs_injector
+def test_a_refusal_that_ends_the_search_for_a_compaction_is_named_and_is_no_pass() -> None:
+    report = run(Target(RefusesLargeTasks), Options(["kill"], "only-add-task,growth-fifo"))
+
+    stop = "growth-fifo ends at call 15: remove_task fails with claim_lost"
+    assert f"could not look for a compaction, as {stop}" in " ".join(as_text(report).split())
+    assert report.exit_code == 2
+    assert as_json(report)["growth"]["stops"] == [
+        {"workload": "fifo", "number": 15, "method": "remove_task", "code": "claim_lost"}
+    ]
+
+
+class RemovesInOrder(Segments):
+    def remove_task(self, task_id: str) -> None:
+        if task_id != next(iter(self.tables["tasks"]), task_id):
+            raise Unsupported("only the oldest task can be removed")
+        super().remove_task(task_id)
+
+
+@pytest.mark.slow
+@needs_injector
+def test_a_refusal_does_no_harm_if_another_workload_looks_for_the_compaction() -> None:
+    report = run(Target(RemovesInOrder), Options(["calls"], "growth-tasks,growth-fifo"))
+    assert "growth-tasks ends at call" in as_text(report) and report.exit_code == 0
+
+
+@pytest.mark.slow
+@needs_injector
+def test_small_tasks_do_not_crowd_the_large_ones_out_of_the_sample(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(budget, "WORKLOAD_COST_MAX", 0.2)
+    report = run(Target(JobLog), Options(["calls"], "growth-tides,growth-fifo"))
+    assert report.growth is not None and report.exit_code == 0
+    assert {rare.call.workload for rare in report.growth.rare_calls} == {"tides", "fifo"}
+
+
+@pytest.mark.slow
+@needs_injector
+@pytest.mark.parametrize(
+    "store", [JobLog, pytest.param(JobTable, marks=pytest.mark.weekly), SegmentQueue]
+)
+def test_a_correct_queue_goes_on_after_an_error(store: Any) -> None:
+    with opened(Target(store)) as backend:
+        names = [name for name in backend.scenarios.targeted if name.startswith("go-on-")]
+    report = run(Target(store), Options(["error"], ",".join(names)))
+
+    assert report.exit_code == 0, as_text(report)
+    assert not any(guarantee.tally.given_up for guarantee in report.guarantees)
