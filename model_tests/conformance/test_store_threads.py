@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from lychgate_conformance import Target
+from lychgate_conformance import Options, Target, run
 from lychgate_conformance.adapter import python_adapter
 from lychgate_conformance.adapter.replies import ProtocolError
 from lychgate_conformance.contract.scenario import scenario
@@ -38,6 +38,13 @@ def ends_and_tasks(program: Program, text: str, **capabilities: bool) -> tuple[l
 )
 def test_the_suite_waits_only_once_for_a_thread_that_never_ends(program: Program) -> None:
     assert ends_and_tasks(program, "task:a exit task:b exit pending") == (["exit", "kill"], 2)
+
+
+def test_a_pass_says_that_kills_have_stood_in_for_exits() -> None:
+    options = Options(["calls"], "task:a exit task:b exit pending")
+    report = run(Target(HasAThread, call_limit_s=1), options)
+    assert report.exit_code == 0
+    assert "an exit without close" in "; ".join(report.not_judged)
 
 
 def test_a_store_that_would_not_survive_the_kill_is_refused() -> None:

@@ -82,11 +82,12 @@ class Flow:
                 yield replace(operation, key=f"n{added}")
             elif operation.key != "next":
                 yield operation
-            if (operation.verb, operation.key) == ("done", HELD):
+
+            if (operation.verb, operation.key) == ("done", HELD):  # This finishes the backlog.
                 finished = added
 
-            backlog = added - finished
-            if backlog > backlog_max or (backlog > 0 and operation.key == "next"):
+            backlog_wanted = 0 if operation.key == "next" else backlog_max
+            if added - finished > backlog_wanted:
                 finished += 1
                 yield from self._finish(operation.worker, f"n{finished}")
 

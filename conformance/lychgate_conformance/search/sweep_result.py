@@ -132,6 +132,8 @@ class SweepResult:
     """The sweep has cut the power, but this machine cannot show a store a new boot id."""
     has_maps: bool = False
     """The store can change its files through a memory map, without a system call."""
+    cannot_exit: bool = False
+    """A kill has stood in for an exit, which a thread of the store prevents."""
 
     # The schedule needs to know what the sweep has cost.
     steps_taken: int = 0
@@ -167,6 +169,7 @@ class SweepResult:
                 self.add_unsupported(call.method, is_in_plan=call.plan > 0)
 
         self.has_maps |= trial.run.has_maps
+        self.cannot_exit |= trial.run.cannot_exit
         self.tally.crash_states += trial.crash_states
         if any(finding.kind is self.sweep.kind for finding in trial.findings):
             self.tally.failed += 1
