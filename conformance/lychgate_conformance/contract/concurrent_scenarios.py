@@ -3,6 +3,9 @@
 The suite cannot see in which order their calls take effect. A short scenario has so few calls that
 the model can try every order, so its callers may list and claim. A long one goes on until a small
 store compacts. Its callers keep to their own records, so that every order gives the same results.
+The sizes of these records are random, because fixed ones seldom meet a compaction.
+
+A child may have ended before its parent's call, so the model allows both to claim one task.
 """
 
 from __future__ import annotations

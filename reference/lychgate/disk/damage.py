@@ -4,6 +4,7 @@ A line with a wrong checksum may be all that is left of an acknowledged task, an
 repair it. The core drops such lines when it adopts a log, and when it compacts the dead-letter
 file. The two subclasses below first copy them to a file of their own, which the store never reads
 or deletes. If that fails, so does the adoption or the compaction, and the lines stay in place.
+They stand outside the core, so that the specification and `Minimal` stay small.
 
 The core also drops a last line without a newline, which it takes for a torn tail. We save that line
 if it is a whole record with another byte in place of its newline, because no kill leaves that.
