@@ -12,7 +12,8 @@ After a failed fsync, Linux shows a commit in the log that it will never write t
 harmless while any connection stays open, because the next commit overwrites it. But a connection
 that finds no other one recovers the log, trusts that commit, and appends to it. A power cut then
 leaves a hole, and loses all that follows. So we write a recovered log again, whoever has recovered
-it. SQLite's page "WAL-mode File Format" describes the fields of the index that tell us about it.
+it. The checkpoint in SQLite's `close` is no cure, because it hides its failure. SQLite's page
+"WAL-mode File Format" describes the fields of the index that tell us about a recovery.
 """
 
 from __future__ import annotations
@@ -140,6 +141,7 @@ class Log:
         # Each connection asks, because once in each process would lose a task if another process's
         # fsync failed in between. Nor can we skip the bytes that we have made durable before,
         # because a repeated transaction can write the same bytes again, and then fail its fsync.
+        # A rewrite at every connect would make a small task copy the whole log of a large import.
         # A recovery sets `attempted` to the length of the log, and a checkpoint catches up.
         progress = self.progress()
         if progress.attempted <= progress.copied:

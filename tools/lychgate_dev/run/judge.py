@@ -2,6 +2,10 @@
 
 A verdict rests on pieces of evidence, each of which comes from one entry of a report. Whatever a
 report lacks counts as not checked.
+
+The machine notices a missing step only after the step before it, which may belong to another
+protocol, so a failure of the machine fails its whole column. In the same way, a violation of
+`NoLoss` fails all five protocols. A failure of `Disk` fails the run but no row.
 """
 
 from __future__ import annotations
