@@ -17,7 +17,8 @@ from lychgate_conformance.contract.scenario import (
 
 _USED = "task:a task:b*200 task:c done"
 _LARGE = "task:a*3000 task:b*9000 task:c*3000 task:f*9000 done"
-_NEXT = "task:d done"
+_NEXT = "done task:d"
+"""The push comes last, so that its item must survive even if a crash has left the queue empty."""
 
 SCENARIOS = {
     name: scenario(text)
@@ -67,6 +68,6 @@ def scenarios(capabilities: Capabilities) -> Scenarios:
         newcomer=parse_operations("3/task:e 3/done"),
         appends=parse_operations("2/task:w"),
         # A read closes the queue, so it comes last, or it might repair what the others are to meet.
-        recovery=parse_operations("task:r done pending"),
+        recovery=parse_operations("done task:r pending"),
         reopen=parse_operations("close open"),
     )
