@@ -48,6 +48,9 @@ Announce(a) == Send(a + 0)
 Swapped == INSTANCE Base WITH x <- y, y <- x
 THEOREM IsOne == x' = 1
 Count(a) == Copy(IF a THEN 1 ELSE 2)
+Record(a) == Send(y + a)
+Prime(a) == a'
+Via(Op(_)) == LET Get(a) == Op(a) IN Copy(Get(x))
 
 Init == x = 1 /\ y = 1
 ChosenInit == Renamed(x, y)
@@ -77,6 +80,8 @@ AlreadyChosen == x' \in {1, 2} /\ Announce(x')
 ThroughSwapped == Swapped!Pass(y')
 OtherOfSwapped == x' \in {1, 2} /\ Swapped!Later(x')
 ThroughTheorem == Count(IsOne)
+OfTheOldValue == x' \in {1, 2} /\ Record(x')
+ThroughPrimer == Via(Prime)
 Spec == Init /\ [][OfTheOldState]_<<x, y>>
 ChosenSpec == ChosenInit /\ [][Direct]_<<x, y>>
 NeverTwo == y # 2
@@ -120,7 +125,7 @@ def test_only_a_parameter_that_passes_a_choice_on_is_unsafe() -> None:
         *("NEXT ThroughHook CONSTANT Hook <- Pick", "INIT Init", "SPECIFICATION Spec"),
         *("NEXT OfOldConstants", "NEXT OfOne", "NEXT Direct CONSTANT Direct <- OfOne"),
         "NEXT OfTheHook CONSTANT Hook <- Pick",
-        *("NEXT Recursive", "NEXT AlreadyChosen", "NEXT OtherOfSwapped"),
+        *("NEXT Recursive", "NEXT AlreadyChosen", "NEXT OtherOfSwapped", "NEXT OfTheOldValue"),
     ]
     unsafe = [
         *("NEXT ThroughLet", "NEXT ThroughSum", "NEXT ThroughOperator", "NEXT ThroughInstance"),
@@ -130,6 +135,7 @@ def test_only_a_parameter_that_passes_a_choice_on_is_unsafe() -> None:
         *("NEXT Direct CONSTANT Direct <- ThroughSum", "NEXT ThroughGiven"),
         *("NEXT ThroughAction", "NEXT ThroughUnchanged", "NEXT ThroughFunction"),
         *("NEXT ThroughBranches", "NEXT ThroughCase", "NEXT ThroughSwapped", "NEXT ThroughTheorem"),
+        "NEXT ThroughPrimer",
     ]
     parsed = sany.parse(toolchain.find(), _MODULES, "Pair")
     found = [

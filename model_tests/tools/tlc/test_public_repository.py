@@ -297,3 +297,10 @@ def test_only_a_link_that_may_hide_models_is_named(check: Check) -> None:
     code, out = check("--list", "spec")
     named = re.findall(r"warning: the folder (\S+) is a link", out)
     assert code == ExitCode.OK and named == ["spec/top", "spec/venv/outside"]
+
+
+def test_an_unreadable_file_without_a_module_is_another_programs(check: Check) -> None:
+    _write(_TURN)
+    Path("spec/secret.cfg").symlink_to("/proc/self/mem")  # Even root cannot read its first byte.
+    code, out = check("--list", "spec")
+    assert code == ExitCode.OK and "secret" not in out
