@@ -350,7 +350,10 @@ def test_no_argument_hides_the_body_of_a_task(rows, count):
     assert (dead_tasks(hidden, is_async=True), ran) == ([], [True])
 
 
-@pytest.mark.parametrize("keep", [native, lambda job: [job], lambda job: {"job": job}])
+@pytest.mark.parametrize(
+    "keep",
+    [native, lambda job: [job], lambda job: {"job": job}, lambda job: SimpleNamespace(jobs=[job])],
+)
 def test_the_handle_of_a_background_job_may_hold_the_body(keep):
     handle = wraps(generator)(lambda: KeepsItsArgument(keep(Future()), generator()))
     assert dead_tasks(handle, is_async=False) == []
