@@ -8,9 +8,9 @@ from urllib.parse import unquote
 
 import pytest
 
-from lychgate_conformance.errors import UsageError
+from lychgate_conformance.errors import AdapterError, UsageError
 from lychgate_conformance.execution.server import server_command
-from lychgate_conformance.execution.target import Target
+from lychgate_conformance.execution.target import BackendUnderTest, Target
 from lychgate_conformance.passwords import (
     refuse_hidden,
     secrets_in,
@@ -295,3 +295,12 @@ def test_an_adapter_does_not_repeat_the_password_of_its_server(tmp_path, capsys)
     assert main(["conform", *options, "--", *adapter]) == 1
     shown = capsys.readouterr().out
     assert "no login with" in shown and "sesame" not in shown
+
+
+def test_a_preloaded_store_does_not_repeat_the_password_of_its_server(tmp_path):
+    store = tmp_path / "no_login.py"
+    store.write_text("async def open_queue(path): raise OSError('no login with opensesame')")
+    server = server_command("true {dir} {port} --pass opensesame", None, None)
+
+    with pytest.raises(AdapterError, match=r"no login with \*\*\*"):
+        BackendUnderTest(Target(f"{store}:open_queue", preload=True, server=server), tmp_path)
