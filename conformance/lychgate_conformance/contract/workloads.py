@@ -81,7 +81,9 @@ def workloads(
 
     if capabilities.is_queue:
         poll = "claim" if capabilities.claims else "done"
-        tides = workload("", partial(_tides, poll, upkeep), restart)
+        # A producer stays idle meanwhile, so it may go on in a file that has been replaced.
+        opens, adds = ("2/open", "2/task:v") if capabilities.multi_process else ("", "")
+        tides = workload(opens, partial(_tides, poll, upkeep), f"{restart} {adds}")
         by_name["tides"] = replace(tides, is_sampled_apart=True)
 
     if capabilities.survives_restart and capabilities.is_queue:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from itertools import islice
 from statistics import median
-from typing import Any
+from typing import Any, ClassVar
 
 import pytest
 
@@ -23,7 +23,7 @@ from lychgate_conformance.report.text import as_text
 from lychgate_conformance.search import budget
 from lychgate_conformance.search.plan import SwarmSweep, fit_to_capabilities
 from lychgate_conformance.suite import opened
-from lychgate_selftest.stores.queues import JobLog, SegmentQueue
+from lychgate_selftest.stores.queues import JobLog, SegmentQueue, append
 from lychgate_selftest.stores.segments import Segments
 from model_tests.conformance.job_table import JobTable, TwoTables
 from model_tests.harness.needs import needs_injector
@@ -170,6 +170,32 @@ def test_small_tasks_do_not_crowd_the_large_ones_out_of_the_sample(
     report = run(Target(JobLog), Options(["calls"], "growth-tides,growth-fifo"))
     assert report.growth is not None and report.exit_code == 0
     assert {rare.call.workload for rare in report.growth.rare_calls} == {"tides", "fifo"}
+
+
+class RemembersItsSegment(SegmentQueue):
+    """A producer that has never popped appends to the segment that was the last when it opened."""
+
+    capabilities: ClassVar[dict[str, object]] = {"multi_process": True}
+
+    def push(self, text: str) -> None:
+        stale = self.segments[-1:] or [0]
+        self.load()
+        if self.segments and stale[0] < self.segments[0]:
+            append(self.segment(stale[0]), [0, text])
+        else:
+            super().push(text)
+
+    def pop(self) -> str | None:
+        self.load()
+        return super().pop()
+
+
+@pytest.mark.slow
+@needs_injector
+def test_an_idle_producer_goes_on_after_a_compaction(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(budget, "WORKLOAD_COST_MAX", 0.2)
+    report = run(Target(RemembersItsSegment), Options(["calls"], "growth-tides"))
+    assert "calls push lost" in as_text(report)
 
 
 @pytest.mark.slow
