@@ -97,6 +97,8 @@ def test_a_plain_queue_that_ignores_its_path_is_not_drained(
         capabilities = {"uses_path": uses_path}
 
         def __init__(self, path: str) -> None:
+            if path:
+                Path(path).touch()  # A lock file makes the suite's copy look like a real one.
             super().__init__(str(tmp_path / "orders"))
 
     first, second = form.format("first"), form.format("second")
