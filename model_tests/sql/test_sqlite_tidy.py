@@ -136,6 +136,21 @@ own.commit()
     assert count_tasks(path) == 0
 
 
+def test_after_its_child_has_ended_a_reader_leaves_a_shared_log_alone(path: Path) -> None:
+    """Emptying it takes the write lock, which can make another's deferred transaction fail."""
+    program = """
+own = connect()
+if os.fork() == 0:
+    os._exit(0)
+os.wait()
+own.close()
+"""
+    with closing(sqlite3.connect(path)) as writer:
+        writer.execute("CREATE TABLE orders (number)")
+        in_another_process(path, program)
+        assert Path(f"{path}-wal").stat().st_size > 0
+
+
 def test_without_a_child_close_leaves_a_shared_log_alone(sqlite_url: str, path: Path) -> None:
     """A program that opens a queue for each request would otherwise pay for a checkpoint."""
     with closing(sqlite3.connect(path)) as application:

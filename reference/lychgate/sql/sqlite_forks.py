@@ -46,13 +46,14 @@ def take_charge(database: str) -> None:
     in_charge[database] = os.getpid()
 
 
-def must_empty_log(database: str) -> bool:
-    """Return True if a database is in our charge, and a forked child may keep its log."""
+def must_tidy_up(database: str) -> bool:
+    """Return True if a database is in our charge, and a forked child may have kept its log."""
     is_ours = in_charge.get(database) == os.getpid()
-    return is_ours and (database in _open_at_a_fork or _has_mark(database))
+    return is_ours and (database in _open_at_a_fork or has_mark(database))
 
 
-def _has_mark(database: str) -> bool:
+def has_mark(database: str) -> bool:
+    """Return True if a child lives that has inherited a connection to a database."""
     try:
         fd = os.open(f"{database}-wal", os.O_RDONLY | os.O_NOFOLLOW)
     except OSError:
