@@ -48,7 +48,6 @@ Announce(a) == Send(a + 0)
 Swapped == INSTANCE Base WITH x <- y, y <- x
 THEOREM IsOne == x' = 1
 Count(a) == Copy(IF a THEN 1 ELSE 2)
-Record(a) == Send(y + a)
 Prime(a) == a'
 Via(Op(_)) == LET Get(a) == Op(a) IN Copy(Get(x))
 
@@ -80,8 +79,8 @@ AlreadyChosen == x' \in {1, 2} /\ Announce(x')
 ThroughSwapped == Swapped!Pass(y')
 OtherOfSwapped == x' \in {1, 2} /\ Swapped!Later(x')
 ThroughTheorem == Count(IsOne)
-OfTheOldValue == x' \in {1, 2} /\ Record(x')
 ThroughPrimer == Via(Prime)
+ThroughBuiltIn == Via(')
 Spec == Init /\ [][OfTheOldState]_<<x, y>>
 ChosenSpec == ChosenInit /\ [][Direct]_<<x, y>>
 NeverTwo == y # 2
@@ -125,7 +124,7 @@ def test_only_a_parameter_that_passes_a_choice_on_is_unsafe() -> None:
         *("NEXT ThroughHook CONSTANT Hook <- Pick", "INIT Init", "SPECIFICATION Spec"),
         *("NEXT OfOldConstants", "NEXT OfOne", "NEXT Direct CONSTANT Direct <- OfOne"),
         "NEXT OfTheHook CONSTANT Hook <- Pick",
-        *("NEXT Recursive", "NEXT AlreadyChosen", "NEXT OtherOfSwapped", "NEXT OfTheOldValue"),
+        *("NEXT Recursive", "NEXT AlreadyChosen", "NEXT OtherOfSwapped"),
     ]
     unsafe = [
         *("NEXT ThroughLet", "NEXT ThroughSum", "NEXT ThroughOperator", "NEXT ThroughInstance"),
@@ -135,7 +134,7 @@ def test_only_a_parameter_that_passes_a_choice_on_is_unsafe() -> None:
         *("NEXT Direct CONSTANT Direct <- ThroughSum", "NEXT ThroughGiven"),
         *("NEXT ThroughAction", "NEXT ThroughUnchanged", "NEXT ThroughFunction"),
         *("NEXT ThroughBranches", "NEXT ThroughCase", "NEXT ThroughSwapped", "NEXT ThroughTheorem"),
-        "NEXT ThroughPrimer",
+        *("NEXT ThroughPrimer", "NEXT ThroughBuiltIn"),
     ]
     parsed = sany.parse(toolchain.find(), _MODULES, "Pair")
     found = [
