@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import json
+import os
 from collections.abc import Iterator, Sequence
 from itertools import islice
+from pathlib import Path
 from statistics import median
 from typing import Any, ClassVar
 
@@ -23,10 +26,10 @@ from lychgate_conformance.report.text import as_text
 from lychgate_conformance.search import budget
 from lychgate_conformance.search.plan import SwarmSweep, fit_to_capabilities
 from lychgate_conformance.suite import opened
-from lychgate_selftest.stores.queues import JobLog, SegmentQueue, append
+from lychgate_selftest.stores.queues import JobLog, SegmentQueue, append, lines_of
 from lychgate_selftest.stores.segments import Segments
 from model_tests.conformance.job_table import JobTable, TwoTables
-from model_tests.harness.needs import needs_injector
+from model_tests.harness.needs import needs_injector, needs_strace
 
 SLOW_SORTS = (Control, KeyValue, JobTable, TwoTables)
 SORTS = [JobLog, SegmentQueue, *(pytest.param(each, marks=pytest.mark.slow) for each in SLOW_SORTS)]
@@ -210,3 +213,39 @@ def test_a_correct_queue_goes_on_after_an_error(store: Any) -> None:
 
     assert report.exit_code == 0, as_text(report)
     assert not any(guarantee.tally.given_up for guarantee in report.guarantees)
+
+
+class RepairedOnlyByPop:
+    """A push joins its line to a torn tail, unless a pop has first written the file again."""
+
+    capabilities: ClassVar[dict[str, object]] = {"survives_host_crash": True}
+
+    def __init__(self, path: str) -> None:
+        self.file = Path(path)
+        self.write(self.file, "a", [])
+
+    def write(self, file: Path, mode: str, items: list[str]) -> None:
+        with file.open(mode) as stream:
+            stream.writelines(f"{json.dumps(item)}\n" for item in items)
+            stream.flush()
+            os.fsync(stream)
+        file.rename(self.file)
+
+        directory = os.open(self.file.parent, os.O_RDONLY)
+        os.fsync(directory)
+        os.close(directory)
+
+    def push(self, text: str) -> None:
+        self.write(self.file, "a", [text])
+
+    def pop(self) -> str | None:
+        items = list(lines_of(self.file))
+        self.write(self.file.with_suffix(".new"), "w", items[1:])
+        return items[0] if items else None
+
+
+@needs_strace
+@needs_injector
+def test_a_push_meets_what_a_power_cut_has_left() -> None:
+    report = run(Target(RepairedOnlyByPop), Options(["power-cut"], "| task:a |", fail_fast=True))
+    assert "power-cut push lost (torn write" in as_text(report)
