@@ -359,6 +359,33 @@ def test_the_handle_of_a_background_job_may_hold_the_body(keep):
     assert dead_tasks(handle, is_async=False) == []
 
 
+@pytest.mark.parametrize("count", [3, 60, 100, 101])
+def test_no_argument_hides_the_pool_that_runs_a_generator(count):
+    def submitted():
+        pool = SimpleNamespace(work=[SimpleNamespace(future=Future(), arguments=(generator(),))])
+        return SimpleNamespace(rows=ROWS["dictionaries"](count), pool=pool)
+
+    assert dead_tasks(wraps(generator)(submitted), is_async=False) == []
+
+
+def test_the_distant_thread_of_a_tracer_excuses_no_generator():
+    tracer = threading.current_thread()
+    for _ in range(5):
+        tracer = SimpleNamespace(**dict.fromkeys(map(str, range(25)), "setting"), inner=tracer)
+
+    traced = wraps(generator)(lambda: KeepsItsArgument(tracer, generator()))
+    assert len(dead_tasks(traced, is_async=False)) == 1
+
+
+def test_what_a_decorator_has_collected_from_a_generator_is_not_walked(monkeypatch):
+    table, opened = ROWS["table"](100), []
+    referents = gc.get_referents
+    monkeypatch.setattr(gc, "get_referents", lambda held: opened.append(held) or referents(held))
+
+    assert dead_tasks(wraps(generator)(lambda: table), is_async=False) == []
+    assert not any(held is table[-1] for held in opened)
+
+
 def test_the_thread_of_a_tracer_makes_no_task_a_background_job():
     ran, tracer = [], SimpleNamespace(exporter=threading.current_thread(), flushed=Future())
 
