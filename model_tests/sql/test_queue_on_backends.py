@@ -121,15 +121,15 @@ def test_a_queue_rejects_a_correct_store_or_runs_each_task_once(
         monkeypatch.setenv("LYCHGATE_SQL_URL", request.getfixturevalue(SERVERS[store]).plain_url)
     with Mutant("correct", "", store).running():
         report, backend = report_of(Target(store)), opened(store, tmp_path)
-        assert report.queue is not None
+        assert (report.queue is None) == report.capabilities.is_plain
         try:
             Queue(backend).close()
         except ConfigError as error:
             backend.close()
-            assert report.queue.rejection == str(error)
+            assert report.queue is None or report.queue.rejection == str(error)
             assert store not in MUST_BE_ACCEPTED
         else:
-            assert not report.queue.rejection
+            assert report.queue is not None and not report.queue.rejection
             assert_each_task_runs_once(store, tmp_path)
 
 
