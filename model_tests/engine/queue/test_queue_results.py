@@ -368,21 +368,39 @@ def test_no_argument_hides_the_pool_that_runs_a_generator(count):
     assert dead_tasks(wraps(generator)(submitted), is_async=False) == []
 
 
-def test_the_distant_thread_of_a_tracer_excuses_no_generator():
-    tracer = threading.current_thread()
-    for _ in range(5):
-        tracer = SimpleNamespace(**dict.fromkeys(map(str, range(25)), "setting"), inner=tracer)
+@pytest.mark.parametrize("rows", ROWS)
+@pytest.mark.parametrize("count", [3, 50, 95, 100, 101])
+def test_no_argument_hides_the_thread_behind_a_generator(rows, count):
+    def started():
+        pool = SimpleNamespace(threads={threading.current_thread()})
+        job = SimpleNamespace(steps=generator(), pool=pool)
+        return SimpleNamespace(rows=ROWS[rows](count), job=job)
 
-    traced = wraps(generator)(lambda: KeepsItsArgument(tracer, generator()))
+    assert dead_tasks(wraps(generator)(started), is_async=False) == []
+
+
+class Steps(KeepsItsArgument):
+    def __iter__(self) -> Any:
+        return self
+
+    def __next__(self) -> Any:
+        return next(self.work)
+
+
+@pytest.mark.parametrize("count", [3, 100, 101])
+def test_neither_a_tracer_nor_an_argument_hides_a_generator_in_an_iterator(count):
+    tracer = SimpleNamespace(exporter=threading.current_thread())
+    traced = wraps(generator)(lambda: Steps(ROWS["objects"](count), Steps(tracer, generator())))
     assert len(dead_tasks(traced, is_async=False)) == 1
 
 
-def test_what_a_decorator_has_collected_from_a_generator_is_not_walked(monkeypatch):
+@pytest.mark.parametrize("wrap", [native, OnlyAwaitable])
+def test_what_a_decorator_has_collected_from_a_generator_is_not_walked(wrap, monkeypatch):
     table, opened = ROWS["table"](100), []
     referents = gc.get_referents
     monkeypatch.setattr(gc, "get_referents", lambda held: opened.append(held) or referents(held))
 
-    assert dead_tasks(wraps(generator)(lambda: table), is_async=False) == []
+    assert dead_tasks(wraps(generator)(lambda: wrap(table)), is_async=False) == []
     assert not any(held is table[-1] for held in opened)
 
 
