@@ -67,8 +67,8 @@ def scenarios(capabilities: Capabilities) -> Scenarios:
         other_rivals=(parse_operations("2/done 2/done 2/task:g 2/close"),),
         newcomer=parse_operations("3/task:e 3/done"),
         appends=parse_operations("2/task:w"),
-        # A push comes first, because a pop or a read may repair the damage that it is to meet.
         # The second push leaves an item even if the crash has emptied the queue.
         recovery=parse_operations("task:r done task:s pending"),
+        other_recoveries=(parse_operations("done pending"),),
         reopen=parse_operations("close open"),
     )

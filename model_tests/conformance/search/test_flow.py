@@ -244,8 +244,25 @@ class RepairedOnlyByPop:
         return items[0] if items else None
 
 
+class RepairedOnlyByPush(RepairedOnlyByPop):
+    """A pop fails at a torn tail, unless a push has first written the file again."""
+
+    def push(self, text: str) -> None:
+        self.write(self.file.with_suffix(".new"), "w", list(lines_of(self.file)))
+        super().push(text)
+
+    def pop(self) -> str | None:
+        items = list(map(json.loads, self.file.read_text().splitlines()))
+        self.write(self.file.with_suffix(".new"), "w", items[1:])
+        return items[0] if items else None
+
+
 @needs_strace
 @needs_injector
-def test_a_push_meets_what_a_power_cut_has_left() -> None:
-    report = run(Target(RepairedOnlyByPop), Options(["power-cut"], "| task:a |", fail_fast=True))
-    assert "power-cut push lost (torn write" in as_text(report)
+@pytest.mark.parametrize(
+    ("store", "title"),
+    [(RepairedOnlyByPop, "push lost (torn write"), (RepairedOnlyByPush, "raises (torn write")],
+)
+def test_each_call_of_a_plain_queue_meets_what_a_power_cut_has_left(store: Any, title: str) -> None:
+    report = run(Target(store), Options(["power-cut"], "| task:a |", fail_fast=True))
+    assert title in as_text(report)
