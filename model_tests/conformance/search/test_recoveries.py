@@ -23,7 +23,7 @@ def test_no_two_tasks_of_a_run_and_its_two_recoveries_are_equal() -> None:
         run = run_scenario(backend, scenario("task " * 10), records=True)
         crashes = Crashes(backend, run, new_store(backend), file_system)
         cut = Cut(crashes.replay.moments[-1])
-        recovery = crashes.recover(cut, records=True)
+        recovery = crashes.record_recovery(cut)
 
         crashes = Crashes(backend, recovery, crashes.allowed(cut.at), file_system, (crashes, cut))
         second_recovery = crashes.recover(Cut(crashes.replay.moments[-1]))

@@ -106,7 +106,7 @@ class _CrashTrial:
 
         samples = self.options.samples
         for cut in _extremes(good_states, samples * site.second_power_cuts):
-            recovery = first.recover(cut, records=True)
+            recovery = first.record_recovery(cut)
             start = first.allowed(cut.at)
             if violation_of(backend, recovery, start) is None:
                 second = Crashes(backend, recovery, start, self.file_system, earlier=(first, cut))
