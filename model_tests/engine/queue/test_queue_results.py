@@ -7,7 +7,7 @@ import gc
 import threading
 from collections import OrderedDict, deque
 from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Iterator
-from concurrent.futures import Future
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from functools import wraps
 from types import SimpleNamespace
@@ -350,48 +350,15 @@ def test_no_argument_hides_the_body_of_a_task(rows, count):
     assert (dead_tasks(hidden, is_async=True), ran) == ([], [True])
 
 
-@pytest.mark.parametrize(
-    "keep",
-    [native, lambda job: [job], lambda job: {"job": job}, lambda job: SimpleNamespace(jobs=[job])],
-)
+@pytest.mark.parametrize("keep", [native, lambda job: [job], lambda job: {"job": job}])
 def test_the_handle_of_a_background_job_may_hold_the_body(keep):
-    handle = wraps(generator)(lambda: KeepsItsArgument(keep(Future()), generator()))
-    assert dead_tasks(handle, is_async=False) == []
+    async def work():
+        raise AssertionError("the queue has awaited a background job")
 
-
-@pytest.mark.parametrize("count", [3, 60, 100, 101])
-def test_no_argument_hides_the_pool_that_runs_a_generator(count):
-    def submitted():
-        pool = SimpleNamespace(work=[SimpleNamespace(future=Future(), arguments=(generator(),))])
-        return SimpleNamespace(rows=ROWS["dictionaries"](count), pool=pool)
-
-    assert dead_tasks(wraps(generator)(submitted), is_async=False) == []
-
-
-@pytest.mark.parametrize("rows", ROWS)
-@pytest.mark.parametrize("count", [3, 50, 95, 100, 101])
-def test_no_argument_hides_the_thread_behind_a_generator(rows, count):
-    def started():
-        pool = SimpleNamespace(threads={threading.current_thread()})
-        job = SimpleNamespace(steps=generator(), pool=pool)
-        return SimpleNamespace(rows=ROWS[rows](count), job=job)
-
-    assert dead_tasks(wraps(generator)(started), is_async=False) == []
-
-
-class Steps(KeepsItsArgument):
-    def __iter__(self) -> Any:
-        return self
-
-    def __next__(self) -> Any:
-        return next(self.work)
-
-
-@pytest.mark.parametrize("count", [3, 100, 101])
-def test_neither_a_tracer_nor_an_argument_hides_a_generator_in_an_iterator(count):
-    tracer = SimpleNamespace(exporter=threading.current_thread())
-    traced = wraps(generator)(lambda: Steps(ROWS["objects"](count), Steps(tracer, generator())))
-    assert len(dead_tasks(traced, is_async=False)) == 1
+    body = work()
+    handle = wraps(work)(lambda: KeepsItsArgument(keep(Future()), body))
+    assert dead_tasks(handle, is_async=True) == []
+    body.close()
 
 
 @pytest.mark.parametrize("wrap", [native, OnlyAwaitable])
@@ -542,6 +509,81 @@ def test_a_result_may_hold_a_generator(decorate, is_async):
 
     assert dead_tasks(wraps(generator)(decorate(drive)), is_async) == []
     assert dead_tasks(decorate(lambda: OnlyAwaitable(generator())), is_async) == []
+
+
+class Steps(KeepsItsArgument):
+    def __iter__(self) -> Any:
+        return self
+
+    def __next__(self) -> Any:
+        return next(self.work)
+
+
+def in_cycle(argument: object, work: Any) -> Steps:
+    gc.collect()  # Otherwise, a collection that is due might make the wrapper an old object.
+    steps = Steps(argument, work)
+    steps.helpers.append(SimpleNamespace(owner=steps))
+    return steps
+
+
+class ClosedWhenDropped(Steps):
+    def __del__(self) -> None:
+        self.work.close()
+
+
+EACH_HOLDER = pytest.mark.parametrize(
+    "hold", [KeepsItsArgument, Steps, in_cycle, lambda argument, work: (work, argument)]
+)
+
+
+@EACH_HOLDER
+@pytest.mark.parametrize("count", [3, 95, 100, 101])
+def test_a_generator_that_waits_in_a_pool_runs_once(hold, count):
+    ran, may_begin = [], threading.Event()
+
+    def work():
+        ran.append(True)
+        yield
+
+    @wraps(work)
+    def submitted():
+        steps = work()
+        pool.submit(list, steps)
+        return hold(ROWS["objects"](count), steps)
+
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(may_begin.wait)
+        try:
+            dead = dead_tasks(submitted, is_async=False)
+        finally:
+            may_begin.set()
+    assert (dead, ran) == ([], [True])
+
+
+def test_a_generator_may_end_just_when_its_handle_is_dropped():
+    class Handle(OnlyAwaitable):
+        def __del__(self):
+            list(self.work)
+
+    assert dead_tasks(wraps(generator)(lambda: Handle(generator())), is_async=False) == []
+
+
+@EACH_HOLDER
+@EACH_WAY_TO_RUN
+@pytest.mark.parametrize("function", [generator, async_generator])
+def test_the_thread_of_a_tracer_excuses_no_generator(hold, decorate, is_async, function):
+    tracer = SimpleNamespace(exporter=threading.current_thread())
+    traced = wraps(function)(decorate(lambda: hold(tracer, function())))
+    [dead] = dead_tasks(traced, is_async)
+    assert "returned a generator" in dead.error_message
+
+
+@pytest.mark.parametrize("hold", [Steps, ClosedWhenDropped])
+@pytest.mark.parametrize("count", [3, 100, 101])
+def test_no_argument_hides_a_generator_in_an_iterator(hold, count):
+    rows = ROWS["objects"](count)
+    traced = wraps(generator)(lambda: Steps(rows, hold(rows, generator())))
+    assert len(dead_tasks(traced, is_async=False)) == 1
 
 
 # --- lazy proxies ---------------------------------------------------------------------------------
