@@ -266,3 +266,11 @@ class RepairedOnlyByPush(RepairedOnlyByPop):
 def test_each_call_of_a_plain_queue_meets_what_a_power_cut_has_left(store: Any, title: str) -> None:
     report = run(Target(store), Options(["power-cut"], "| task:a |", fail_fast=True))
     assert title in as_text(report)
+
+
+@needs_strace
+@needs_injector
+def test_a_second_power_cut_is_not_blamed_for_what_the_first_has_torn() -> None:
+    scenario = "fill:tides*5 | done | task:a"
+    report = run(Target(RepairedOnlyByPush), Options(["power-cut"], scenario))
+    assert "another power cut" not in as_text(report)
