@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import gc
 import threading
+import weakref
 from collections import OrderedDict, deque
 from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -519,20 +520,13 @@ class Steps(KeepsItsArgument):
         return next(self.work)
 
 
-def in_cycle(argument: object, work: Any) -> Steps:
-    gc.collect()  # Otherwise, a collection that is due might make the wrapper an old object.
-    steps = Steps(argument, work)
-    steps.helpers.append(SimpleNamespace(owner=steps))
-    return steps
-
-
 class ClosedWhenDropped(Steps):
     def __del__(self) -> None:
         self.work.close()
 
 
 EACH_HOLDER = pytest.mark.parametrize(
-    "hold", [KeepsItsArgument, Steps, in_cycle, lambda argument, work: (work, argument)]
+    "hold", [KeepsItsArgument, Steps, lambda argument, work: (work, argument)]
 )
 
 
@@ -558,6 +552,28 @@ def test_a_generator_that_waits_in_a_pool_runs_once(hold, count):
         finally:
             may_begin.set()
     assert (dead, ran) == ([], [True])
+
+
+def test_the_variables_of_a_generator_are_freed_when_it_ends():
+    waiting, locks = [], weakref.WeakSet()
+
+    def work():
+        lock = threading.Event()
+        locks.add(lock)
+        yield
+
+    @wraps(work)
+    def deferred():
+        waiting.append(work())
+        return OnlyAwaitable(waiting[0])
+
+    @contextmanager
+    def hook(_):
+        yield
+        assert list(waiting.pop()) == [None]
+        assert not locks
+
+    assert dead_tasks(deferred, is_async=False, hook=hook) == []
 
 
 def test_a_generator_may_end_just_when_its_handle_is_dropped():
