@@ -72,4 +72,5 @@ def test_the_findings_in_rq_happen_without_the_suite(redis_url: str) -> None:
         "places of the job after a late retry: ['queued', 'queued']",
         "places of the job after a late failure: ['queued', 'failed']",
         "and after the next worker's death: ['failed']",
+        "places of the job after a late heartbeat and two deaths: ['queued', 'queued']",
     ]
