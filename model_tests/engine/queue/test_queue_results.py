@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import os
 import threading
 import weakref
 from collections import OrderedDict, deque
@@ -552,6 +553,32 @@ def test_a_generator_that_waits_in_a_pool_runs_once(hold, count):
         finally:
             may_begin.set()
     assert (dead, ran) == ([], [True])
+
+
+@EACH_HOLDER
+@EACH_WAY_TO_RUN
+@pytest.mark.filterwarnings("ignore:.*multi-threaded.*:DeprecationWarning")
+def test_a_generator_that_a_forked_child_runs_counts_as_done(hold, decorate, is_async, tmp_path):
+    def work():
+        (tmp_path / "ran").touch()
+        yield
+
+    def in_a_child():
+        steps = work()
+        child = os.fork()
+        if child == 0:
+            try:
+                list(steps)
+            finally:
+                os._exit(0)
+        os.waitpid(child, 0)
+        return hold(child, steps)
+
+    assert dead_tasks(wraps(work)(decorate(in_a_child)), is_async) == []
+    assert (tmp_path / "ran").exists()
+
+    # That fork cannot have copied the generator of a later run.
+    assert len(dead_tasks(wraps(work)(decorate(lambda: hold(0, work()))), is_async)) == 1
 
 
 def test_the_variables_of_a_generator_are_freed_when_it_ends():
