@@ -12,6 +12,7 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Itera
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from functools import wraps
+from itertools import islice
 from types import SimpleNamespace
 from typing import Any
 from uuid import UUID
@@ -19,6 +20,7 @@ from uuid import UUID
 import pytest
 
 from lychgate import DeadTask, Queue, Task, aio
+from lychgate.queue import results
 from lychgate.queue.runner import Hook
 from lychgate.queue.task import Registry
 from lychgate.testing import Memory
@@ -352,6 +354,42 @@ def test_no_argument_hides_the_body_of_a_task(rows, count):
     assert (dead_tasks(hidden, is_async=True), ran) == ([], [True])
 
 
+class Batch(OnlyAwaitable):
+    def __await__(self):
+        calls = self.work.values() if isinstance(self.work, dict) else self.work
+        return asyncio.gather(*calls).__await__()
+
+
+EACH_BATCH = pytest.mark.parametrize(
+    "collect", [list, tuple, set, deque, lambda calls: dict(enumerate(calls))]
+)
+
+
+@EACH_BATCH
+@pytest.mark.parametrize("count", [3, 100, 101, 1000])
+def test_a_batch_of_calls_runs_at_any_size(collect, count):
+    ran = []
+
+    async def work():
+        ran.append(True)
+
+    batch = wraps(work)(lambda: Batch(collect(work() for _ in range(count))))
+    assert (dead_tasks(batch, is_async=True), len(ran)) == ([], count)
+
+
+def test_another_thread_may_change_a_large_result(monkeypatch):
+    cache = dict.fromkeys(range(101))
+
+    def interrupted(items, count):
+        sample = islice(items, count)
+        cache[len(cache)] = None
+        return sample
+
+    monkeypatch.setattr(results, "islice", interrupted)
+    assert dead_tasks(lambda: cache, is_async=False) == []
+    assert len(cache) > 101
+
+
 @pytest.mark.parametrize("keep", [native, lambda job: [job], lambda job: {"job": job}])
 def test_the_handle_of_a_background_job_may_hold_the_body(keep):
     async def work():
@@ -363,13 +401,19 @@ def test_the_handle_of_a_background_job_may_hold_the_body(keep):
     body.close()
 
 
-@pytest.mark.parametrize("wrap", [native, OnlyAwaitable])
-def test_what_a_decorator_has_collected_from_a_generator_is_not_walked(wrap, monkeypatch):
+@pytest.mark.parametrize("wrap", [native, OnlyAwaitable, lambda rows: iter(rows)])
+@pytest.mark.parametrize("is_async", [False, True])
+def test_the_data_that_a_finished_body_has_left_is_not_walked(wrap, is_async, monkeypatch):
+    """A decorator has collected a generator's rows, or a coroutine returns the row of an ORM."""
     table, opened = ROWS["table"](100), []
     referents = gc.get_referents
     monkeypatch.setattr(gc, "get_referents", lambda held: opened.append(held) or referents(held))
 
-    assert dead_tasks(wraps(generator)(lambda: wrap(table)), is_async=False) == []
+    async def load():
+        return wrap(table)
+
+    function = load if is_async else wraps(generator)(lambda: wrap(table))
+    assert dead_tasks(function, is_async) == []
     assert not any(held is table[-1] for held in opened)
 
 
@@ -403,6 +447,23 @@ def test_a_body_that_a_decorator_has_sent_to_the_background_is_not_awaited():
         return OnlyAwaitable(asyncio.create_task(work()))
 
     assert dead_tasks(spawn, is_async=True, time_limit=5) == []
+
+
+def test_a_job_that_the_loop_begins_is_not_awaited_wherever_its_future_is():
+    """The handles of anyio hold the coroutine, and nothing of asyncio's."""
+    jobs, begun = [], []
+
+    async def work():
+        begun.append(True)
+        await asyncio.Event().wait()
+
+    @wraps(work)
+    async def spawn():
+        body = work()
+        jobs.append(asyncio.create_task(body))
+        return OnlyAwaitable(body)
+
+    assert (dead_tasks(spawn, is_async=True, time_limit=5), begun) == ([], [True])
 
 
 def test_an_awaitable_with_another_coroutine_is_not_awaited():
@@ -627,6 +688,14 @@ def test_no_argument_hides_a_generator_in_an_iterator(hold, count):
     rows = ROWS["objects"](count)
     traced = wraps(generator)(lambda: Steps(rows, hold(rows, generator())))
     assert len(dead_tasks(traced, is_async=False)) == 1
+
+
+@EACH_BATCH
+@pytest.mark.parametrize("count", [3, 100, 101, 1000])
+def test_a_batch_of_generators_fails_at_any_size(collect, count):
+    batch = wraps(generator)(lambda: collect(generator() for _ in range(count)))
+    [dead] = dead_tasks(batch, is_async=False)
+    assert "returned a generator" in dead.error_message
 
 
 # --- lazy proxies ---------------------------------------------------------------------------------
