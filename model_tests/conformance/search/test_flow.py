@@ -257,11 +257,31 @@ class RepairedOnlyByPush(RepairedOnlyByPop):
         return items[0] if items else None
 
 
+class RestoredByPop(RepairedOnlyByPop):
+    """A torn tail costs the next item only on the disk, so a pop before a restart restores it."""
+
+    def __init__(self, path: str) -> None:
+        super().__init__(path)
+        self.items = list(lines_of(self.file))
+
+    def push(self, text: str) -> None:
+        super().push(text)
+        self.items.append(text)
+
+    def pop(self) -> str | None:
+        self.write(self.file.with_suffix(".new"), "w", self.items[1:])
+        return self.items.pop(0) if self.items else None
+
+
 @needs_strace
 @needs_injector
 @pytest.mark.parametrize(
     ("store", "title"),
-    [(RepairedOnlyByPop, "push lost (torn write"), (RepairedOnlyByPush, "raises (torn write")],
+    [
+        (RepairedOnlyByPop, "push lost (torn write"),
+        (RestoredByPop, "push lost (torn write"),
+        (RepairedOnlyByPush, "raises (torn write"),
+    ],
 )
 def test_each_call_of_a_plain_queue_meets_what_a_power_cut_has_left(store: Any, title: str) -> None:
     report = run(Target(store), Options(["power-cut"], "| task:a |", fail_fast=True))
