@@ -45,7 +45,6 @@ class State:
     queue_is_connected: bool = False
     is_reading: bool = False
     has_inherited: bool = False  # It was forked with the connection that it has.
-    has_enqueued: bool = False
     is_in_charge: bool = False  # It has enqueued, or has forked with a connection.
     has_forked_with_connection: bool = False  # It, or an ancestor, has done that.
 
@@ -90,8 +89,7 @@ class State:
             case "read" | "commit":
                 self.is_reading = action == "read"
             case "enqueue":
-                self.has_queue = self.queue_is_connected = True
-                self.has_enqueued = self.is_in_charge = True
+                self.has_queue = self.queue_is_connected = self.is_in_charge = True
             case "enqueue_within":
                 self.take("enqueue")
                 self.take("commit")
@@ -123,14 +121,13 @@ class Model:
         if action in COMMITS:
             self.may_have_log = True
         if action in FORKS:
-            child = replace(state, queue_is_connected=False, has_enqueued=False, is_in_charge=False)
+            child = replace(state, queue_is_connected=False, is_in_charge=False)
             self._add(replace(child, has_inherited=state.has_connection))
 
         everybody = self.living.values()
         has_heir = any(other.has_inherited for other in everybody)
         exit_tidies_up = action == "exit" and (has_heir or state.has_forked_with_connection)
-        close_tidies_up = action == "close" and state.has_enqueued
-        we_tidy_up = close_tidies_up or (exit_tidies_up and state.is_in_charge)
+        we_tidy_up = state.is_in_charge and (action == "close" or exit_tidies_up)
         if we_tidy_up and has_heir and not any(other.is_reading for other in everybody):
             self.may_have_log = False
 

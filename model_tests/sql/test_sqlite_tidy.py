@@ -99,22 +99,6 @@ print(os.path.getsize(path + "-wal") == 0)
     assert in_another_process(path, program) == str(is_emptied)
 
 
-def test_a_reader_that_has_forked_empties_the_log_only_when_it_exits(path):
-    """A program may open a queue for each request, while another thread is in a transaction."""
-    program = """
-import multiprocessing
-own = connect()
-pool = multiprocessing.get_context("fork").Pool(1)
-own.executescript("CREATE TABLE orders (number)")
-with lychgate.Sql(url) as backend:
-    backend.depth()
-print(os.path.getsize(path + "-wal") > 0)
-"""
-    assert in_another_process(path, program) == "True"
-    log = Path(f"{path}-wal")
-    assert not log.exists() or log.stat().st_size == 0
-
-
 def test_a_child_that_has_not_used_the_queue_does_not_connect(path):
     """It would hang if another thread of its parent was inside SQLite at the fork."""
     program = """

@@ -5,9 +5,9 @@ that they believe they have, and a `Presence` stands in for these until the chil
 
 Such a child keeps SQLite from deleting the log, although it may never use the database, and it
 seldom closes what it has inherited. So it also inherits a lock on the log, which is its mark.
-A process that finds a mark empties the log instead, if it has written, or if it has forked and now
-exits. Others leave that alone: a mere reader must take no write lock, and a child that has never
-used SQLite may have inherited one of its mutexes in the locked state.
+A process that finds a mark empties the log instead, if it has written or has forked. Others leave
+that alone: a mere reader must take no write lock, and a child that has never used SQLite may have
+inherited one of its mutexes in the locked state.
 """
 
 from __future__ import annotations
@@ -27,9 +27,8 @@ _MARK = 0  # We lock this byte of the log. SQLite keeps no locks on that file.
 _open_at_a_fork = open_databases()  # We have not seen the forks before this import.
 _tracked_pid = os.getpid()  # A child that was forked in C finds the id of its parent here.
 
-# These have the id of a process for each database, because a forked child inherits them.
-_in_charge: dict[str, int] = {}
-_in_charge_at_exit: dict[str, int] = {}
+in_charge: dict[str, int] = {}
+"""For each database, the id of the process that has called `take_charge`, perhaps an ancestor."""
 
 
 def may_lock_index(database: str) -> bool:
@@ -43,21 +42,13 @@ def may_lock_index(database: str) -> bool:
 
 
 def take_charge(database: str) -> None:
-    """Note that this process has to see to a database's log, because it writes."""
-    _in_charge[database] = os.getpid()
-
-
-def take_charge_at_exit() -> list[str]:
-    """Take charge of the databases that were open at our forks. Return all that may be ours."""
-    for database, pid in list(_in_charge_at_exit.items()):
-        if pid == os.getpid():
-            take_charge(database)
-    return list(_in_charge)
+    """Note that this process has to see to a database's log, because it writes or forks."""
+    in_charge[database] = os.getpid()
 
 
 def must_tidy_up(database: str) -> bool:
     """Return True if a database is in our charge, and a forked child may have kept its log."""
-    is_ours = _in_charge.get(database) == os.getpid()
+    is_ours = in_charge.get(database) == os.getpid()
     return is_ours and (database in _open_at_a_fork or has_mark(database))
 
 
@@ -83,7 +74,7 @@ class Inheritance:
             _open_at_a_fork.add(database)
             with suppress(OSError, Trouble):  # A child that then lacks the log gets an error.
                 if database in used_databases or _has_our_id(database):
-                    _in_charge_at_exit[database] = os.getpid()
+                    take_charge(database)
                     self.presences.append(Presence(database))
                     self._marks.append(os.open(f"{database}-wal", os.O_RDONLY | os.O_NOFOLLOW))
                     lock_byte(self._marks[-1], _MARK)
