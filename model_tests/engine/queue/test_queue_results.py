@@ -356,12 +356,13 @@ def test_no_argument_hides_the_body_of_a_task(rows, count):
 
 class Batch(OnlyAwaitable):
     def __await__(self):
-        calls = self.work.values() if isinstance(self.work, dict) else self.work
+        is_by_number = isinstance(self.work, dict) and 0 in self.work
+        calls = self.work.values() if is_by_number else self.work
         return asyncio.gather(*calls).__await__()
 
 
 EACH_BATCH = pytest.mark.parametrize(
-    "collect", [list, tuple, set, deque, lambda calls: dict(enumerate(calls))]
+    "collect", [list, tuple, set, deque, dict.fromkeys, lambda calls: dict(enumerate(calls))]
 )
 
 
@@ -375,6 +376,19 @@ def test_a_batch_of_calls_runs_at_any_size(collect, count):
 
     batch = wraps(work)(lambda: Batch(collect(work() for _ in range(count))))
     assert (dead_tasks(batch, is_async=True), len(ran)) == ([], count)
+
+
+def test_a_large_batch_may_begin_with_other_calls():
+    ran = []
+
+    async def work():
+        ran.append(True)
+
+    @wraps(work)
+    def partly_cached():
+        return Batch([asyncio.sleep(0) if number < 50 else work() for number in range(500)])
+
+    assert (dead_tasks(partly_cached, is_async=True), len(ran)) == ([], 450)
 
 
 def test_another_thread_may_change_a_large_result(monkeypatch):
@@ -449,21 +463,45 @@ def test_a_body_that_a_decorator_has_sent_to_the_background_is_not_awaited():
     assert dead_tasks(spawn, is_async=True, time_limit=5) == []
 
 
-def test_a_job_that_the_loop_begins_is_not_awaited_wherever_its_future_is():
-    """The handles of anyio hold the coroutine, and nothing of asyncio's."""
-    jobs, begun = [], []
+def test_a_job_that_waits_in_a_busy_pool_is_not_awaited():
+    waiting = []
 
     async def work():
-        begun.append(True)
-        await asyncio.Event().wait()
+        raise AssertionError("the queue has awaited a background job")
 
     @wraps(work)
-    async def spawn():
-        body = work()
-        jobs.append(asyncio.create_task(body))
-        return OnlyAwaitable(body)
+    async def submit():
+        pool = SimpleNamespace(workers=[asyncio.create_task(asyncio.Event().wait())])
+        waiting.append(work())
+        return KeepsItsArgument(pool, waiting[0])
 
-    assert (dead_tasks(spawn, is_async=True, time_limit=5), begun) == ([], [True])
+    assert dead_tasks(submit, is_async=True) == []
+    waiting[0].close()
+
+
+@pytest.mark.slow  # Only the tests of the web recipes install anyio.
+@pytest.mark.parametrize("wrap", [native, OnlyAwaitable])
+def test_a_task_of_anyio_is_not_awaited(wrap):
+    anyio = pytest.importorskip("anyio")
+    tasks, memory, groups = Registry(), Memory(), []
+
+    async def watch():
+        await asyncio.Event().wait()
+
+    @tasks.task(name="watch", max_retries=0, time_limit=5)
+    @wraps(watch)
+    async def spawn():
+        return wrap(groups[0].start_soon(watch))
+
+    async def main():
+        async with anyio.create_task_group() as group, aio.Queue(memory, registry=tasks) as queue:
+            groups.append(group)
+            await queue.enqueue(spawn)
+            await queue.run(until_idle=True)
+            group.cancel_scope.cancel()
+
+    asyncio.run(main())
+    assert list(memory.list_dead_tasks()) == []
 
 
 def test_an_awaitable_with_another_coroutine_is_not_awaited():
