@@ -479,6 +479,21 @@ def test_a_job_that_waits_in_a_busy_pool_is_not_awaited():
     waiting[0].close()
 
 
+def test_the_futures_of_the_event_loop_make_no_task_a_background_job():
+    ran = []
+
+    async def work():
+        ran.append(True)
+
+    @wraps(work)
+    async def timed():
+        loop = asyncio.get_running_loop()
+        loop.call_later(3600, print, loop.create_future())
+        return KeepsItsArgument(loop, work())
+
+    assert (dead_tasks(timed, is_async=True), ran) == ([], [True])
+
+
 @pytest.mark.slow  # Only the tests of the web recipes install anyio.
 @pytest.mark.parametrize("wrap", [native, OnlyAwaitable])
 def test_a_task_of_anyio_is_not_awaited(wrap):
