@@ -20,13 +20,20 @@ _LARGE = "task:a*3000 task:b*9000 task:c*3000 task:f*9000 done"
 _NEXT = "done task:d"
 """The push comes last, so that its item must survive even if a crash has left the queue empty."""
 
+_ONLY_PUSH = "task:d"
+"""The alternative to `_NEXT`, whose pop may repair the damage that a push would meet."""
+
 SCENARIOS = {
     name: scenario(text)
     for name, text in {
         "add-task": f"{_USED} | task:e | {_NEXT}",
         "remove-task": f"{_USED} | done | {_NEXT}",
+        "add-task-then-add": f"{_USED} | task:e | {_ONLY_PUSH}",
+        "remove-task-then-add": f"{_USED} | done | {_ONLY_PUSH}",
         "first-use": f"| open task:a | {_NEXT}",
         "adopt": f"{_LARGE} exit | open | {_NEXT}",
+        "first-use-then-add": f"| open task:a | {_ONLY_PUSH}",
+        "adopt-then-add": f"{_LARGE} exit | open | {_ONLY_PUSH}",
         "only-add-task": "task:a | task:b |",
         "only-remove-task": "task:a task:b | done |",
         "remove-last": "task:a task:b done | done done | task:d task:e",

@@ -288,6 +288,31 @@ def test_each_call_of_a_plain_queue_meets_what_a_power_cut_has_left(store: Any, 
     assert title in as_text(report)
 
 
+class AppendsToItsOldFile(RestoredByPop):
+    """A pop that fails after its rename keeps the old file open, until the next pop succeeds."""
+
+    capabilities: ClassVar[dict[str, object]] = {}
+
+    def __init__(self, path: str) -> None:
+        super().__init__(path)
+        self.fd = os.open(path, os.O_WRONLY | os.O_APPEND)
+
+    def push(self, text: str) -> None:
+        os.write(self.fd, f"{json.dumps(text)}\n".encode())
+        self.items.append(text)
+
+    def pop(self) -> str | None:
+        item = super().pop()
+        self.fd = os.open(self.file, os.O_WRONLY | os.O_APPEND)
+        return item
+
+
+@needs_injector
+def test_a_push_meets_what_a_failed_pop_has_left() -> None:
+    options = Options(["error"], "remove-task-then-add", fail_fast=True)
+    assert "error pop lost" in as_text(run(Target(AppendsToItsOldFile), options))
+
+
 @needs_strace
 @needs_injector
 def test_a_second_power_cut_is_not_blamed_for_what_the_first_has_torn() -> None:
