@@ -20,7 +20,7 @@ from uuid import UUID
 import pytest
 
 from lychgate import DeadTask, Queue, Task, aio
-from lychgate.queue import results
+from lychgate.queue import references
 from lychgate.queue.runner import Hook
 from lychgate.queue.task import Registry
 from lychgate.testing import Memory
@@ -378,7 +378,8 @@ def test_a_batch_of_calls_runs_at_any_size(collect, count):
     assert (dead_tasks(batch, is_async=True), len(ran)) == ([], count)
 
 
-def test_a_large_batch_may_begin_with_other_calls():
+@pytest.mark.parametrize("own", [range(50, 500), range(20), range(480, 500)])
+def test_a_large_batch_may_have_other_calls_too(own):
     ran = []
 
     async def work():
@@ -386,9 +387,9 @@ def test_a_large_batch_may_begin_with_other_calls():
 
     @wraps(work)
     def partly_cached():
-        return Batch([asyncio.sleep(0) if number < 50 else work() for number in range(500)])
+        return Batch([work() if number in own else asyncio.sleep(0) for number in range(500)])
 
-    assert (dead_tasks(partly_cached, is_async=True), len(ran)) == ([], 450)
+    assert (dead_tasks(partly_cached, is_async=True), len(ran)) == ([], len(own))
 
 
 def test_another_thread_may_change_a_large_result(monkeypatch):
@@ -399,7 +400,7 @@ def test_another_thread_may_change_a_large_result(monkeypatch):
         cache[len(cache)] = None
         return sample
 
-    monkeypatch.setattr(results, "islice", interrupted)
+    monkeypatch.setattr(references, "islice", interrupted)
     assert dead_tasks(lambda: cache, is_async=False) == []
     assert len(cache) > 101
 
@@ -463,7 +464,8 @@ def test_a_body_that_a_decorator_has_sent_to_the_background_is_not_awaited():
     assert dead_tasks(spawn, is_async=True, time_limit=5) == []
 
 
-def test_a_job_that_waits_in_a_busy_pool_is_not_awaited():
+@pytest.mark.parametrize("make_worker", [asyncio.Future, threading.Thread])
+def test_a_job_that_waits_in_a_busy_pool_is_not_awaited(make_worker):
     waiting = []
 
     async def work():
@@ -471,7 +473,7 @@ def test_a_job_that_waits_in_a_busy_pool_is_not_awaited():
 
     @wraps(work)
     async def submit():
-        pool = SimpleNamespace(workers=[asyncio.create_task(asyncio.Event().wait())])
+        pool = SimpleNamespace(workers=[make_worker()])
         waiting.append(work())
         return KeepsItsArgument(pool, waiting[0])
 
