@@ -453,6 +453,15 @@ def test_a_large_result_is_not_walked(kind, wrap, monkeypatch):
     assert not any(held is cache for held in opened)
 
 
+def test_a_result_with_many_long_lists_gets_few_samples(monkeypatch):
+    series, sampled = [list(range(101)) for _ in range(90)], set()
+    monkeypatch.setattr(references, "_sample", lambda held, _: sampled.add(id(held)) or [])
+
+    assert dead_tasks(lambda: OnlyAwaitable(series), is_async=False) == []
+    assert id(series[0]) in sampled or id(series[-1]) in sampled
+    assert id(series[45]) not in sampled
+
+
 def test_a_body_that_a_decorator_has_sent_to_the_background_is_not_awaited():
     async def work():
         await asyncio.Event().wait()

@@ -24,6 +24,7 @@ _PROGRAM = (type, ModuleType, FunctionType, asyncio.AbstractEventLoop)
 _ITEMS_MAX = 100  # We look at only a sample of a container with more items.
 _PARTS_MAX = 2 * _ITEMS_MAX  # A dictionary has two parts for each item.
 _FOUND_MAX = 100  # One search ends when it has found this many objects.
+_SAMPLES_MAX = 3  # One search takes a sample of this many containers, and skips further ones.
 
 PartsOf = Callable[[object], list[object]]
 
@@ -42,8 +43,13 @@ def is_plain_container(result: object) -> bool:
 
 def nearest(result: object, parts_of: PartsOf) -> list[object]:
     """Return a result and the objects nearest to it."""
-    found, seen = [result], {id(result)}
+    found, seen, large_count = [result], {id(result)}, 0
     for held in found:  # The list grows, which makes this a breadth-first search.
+        if _large_type(held) is not None:
+            large_count += 1
+            if large_count > _SAMPLES_MAX:
+                continue
+
         parts = {id(part): part for part in parts_of(held) if id(part) not in seen}
         found += parts.values()
         seen.update(parts)
@@ -63,13 +69,24 @@ def referents(holder: object) -> list[object]:
     if issubclass(type(holder), _PROGRAM):
         return []
 
-    for container in _CONTAINERS:
-        if issubclass(type(holder), container) and container.__len__(holder) > _ITEMS_MAX:
-            sample = list(filter(gc.is_tracked, _sample(holder, container)))
-            one_of_each_type = {id(type(item)): item for item in sample}.values()
-            is_batch_of_calls = any(has_type(item, *_WORK) for item in one_of_each_type)
-            return sample if is_batch_of_calls else []
-    return gc.get_referents(holder)
+    container = _large_type(holder)
+    if container is None:
+        return gc.get_referents(holder)
+
+    sample = list(filter(gc.is_tracked, _sample(holder, container)))
+    one_of_each_type = {id(type(item)): item for item in sample}.values()
+    is_batch_of_calls = any(has_type(item, *_WORK) for item in one_of_each_type)
+    return sample if is_batch_of_calls else []
+
+
+def _large_type(holder: object) -> type | None:
+    """Return the built-in type of a container with more than _ITEMS_MAX items, or else None."""
+    kind = type(holder)
+    if not issubclass(kind, _CONTAINERS):
+        return None
+
+    container = next(each for each in _CONTAINERS if issubclass(kind, each))
+    return container if container.__len__(holder) > _ITEMS_MAX else None
 
 
 def _sample(holder: Any, container: Any) -> list[object]:
