@@ -74,9 +74,9 @@ def scenarios(capabilities: Capabilities) -> Scenarios:
         other_rivals=(parse_operations("2/done 2/done 2/task:g 2/close"),),
         newcomer=parse_operations("3/task:e 3/done"),
         appends=parse_operations("2/task:w"),
-        # A read follows the first call at once, because the next call may repair what that one has
-        # damaged. The second push leaves an item even if the crash has emptied the queue.
-        recovery=parse_operations("task:r pending done task:s pending"),
+        # A read comes before the first push and the pop, because each may repair earlier damage.
+        # The second push leaves an item even if the crash has emptied the queue.
+        recovery=parse_operations("pending task:r pending done task:s pending"),
         other_recoveries=(parse_operations("done pending"),),
         reopen=parse_operations("close open"),
     )

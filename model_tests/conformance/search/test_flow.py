@@ -26,7 +26,7 @@ from lychgate_conformance.report.text import as_text
 from lychgate_conformance.search import budget
 from lychgate_conformance.search.plan import SwarmSweep, fit_to_capabilities
 from lychgate_conformance.suite import opened
-from lychgate_selftest.stores.queues import JobLog, SegmentQueue, append, lines_of
+from lychgate_selftest.stores.queues import SEGMENT_BYTES, JobLog, SegmentQueue, append, lines_of
 from lychgate_selftest.stores.segments import Segments
 from model_tests.conformance.job_table import JobTable, TwoTables
 from model_tests.harness.needs import needs_injector, needs_strace
@@ -286,6 +286,38 @@ class RestoredByPop(RepairedOnlyByPop):
 def test_each_call_of_a_plain_queue_meets_what_a_power_cut_has_left(store: Any, title: str) -> None:
     report = run(Target(store), Options(["power-cut"], "| task:a |", fail_fast=True))
     assert title in as_text(report)
+
+
+@needs_strace
+@needs_injector
+def test_a_grown_queue_is_read_before_a_push_repairs_what_a_power_cut_has_left() -> None:
+    options = Options(["power-cut"], "fill:tides*5 | task:a |", fail_fast=True)
+    assert "raises (torn write" in as_text(run(Target(RepairedOnlyByPush), options))
+
+
+class RolloverIsFinishedByPush(SegmentQueue):
+    """After a kill while a new segment is begun, each pop fails until somebody pushes."""
+
+    def push(self, text: str) -> None:
+        if self.written > SEGMENT_BYTES:
+            (self.folder / "rolling").touch()
+        super().push(text)
+        (self.folder / "rolling").unlink(missing_ok=True)
+
+    def pop(self) -> str | None:
+        if (self.folder / "rolling").exists():
+            raise FileNotFoundError("the newest segment is missing")
+        return super().pop()
+
+
+@pytest.mark.slow
+@needs_injector
+def test_a_grown_queue_is_read_before_a_push_repairs_what_a_kill_has_left(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(budget, "WORKLOAD_COST_MAX", 0.2)
+    options = Options(["kill"], "growth-tides", fail_fast=True)
+    assert "kill push raises" in as_text(run(Target(RolloverIsFinishedByPush), options))
 
 
 class AppendsToItsOldFile(RestoredByPop):
