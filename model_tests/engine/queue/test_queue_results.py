@@ -508,7 +508,7 @@ def test_the_futures_of_the_event_loop_make_no_task_a_background_job():
 @pytest.mark.slow  # Only the tests of the web recipes install anyio.
 @pytest.mark.parametrize("wrap", [native, OnlyAwaitable])
 def test_a_task_of_anyio_is_not_awaited(wrap):
-    anyio = pytest.importorskip("anyio")
+    anyio = pytest.importorskip("anyio", reason="`./test --all` installs anyio")
     tasks, memory, groups = Registry(), Memory(), []
 
     async def watch():

@@ -1,7 +1,7 @@
 """Finds the objects that a task's result holds, without running any code of theirs.
 
-We follow the references that the garbage collector knows. Every task pays for that, perhaps on the
-application's event loop, so a search stays short however much data the result has.
+We follow the references that the garbage collector knows. That may happen on the application's
+event loop, so a search stays short however much data the result has.
 """
 
 from __future__ import annotations
