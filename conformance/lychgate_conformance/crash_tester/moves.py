@@ -148,17 +148,15 @@ def _moves_in(interval: Interval, files: list[FileRule]) -> Iterator[Move]:
     new_places = {image.inode: file for file, image in new.items()}
 
     # A file that only grows keeps its lines, so we need not read a large log, even a renamed one.
-    # It moves only if its old name goes. If a new version takes that name, it is a backup, and
-    # whatever it replaces is an older backup.
+    # It moves only if its old name goes. If a new version takes that name, it is a backup.
     surviving = {image.inode for image in old.values()}.intersection(new_places)
     grown = set(filter(interval.only_grows, surviving))
     kept = {file: new_places[image.inode] for file, image in old.items() if image.inode in grown}
-    backups = {place for file, place in kept.items() if file in new and place is not file}
     for file, place in kept.items():
         if file not in new:
             yield Move(interval, file, place)
 
-    sources = [file for file in old if file not in kept and file not in backups]
+    sources = [file for file in old if file not in kept]
     if not sources:
         return
     arrivals = {

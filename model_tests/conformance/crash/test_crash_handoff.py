@@ -94,6 +94,16 @@ def test_the_finding_names_the_files_and_the_order_for_a_real_move(place, capfd)
 
 
 @needs_strace
+def test_a_file_that_a_hard_link_replaces_is_not_taken_for_an_older_backup(place, capfd):
+    """The worker takes its next batch before it has recorded the finished one."""
+    (place / "working").write_text("job 9\n")
+    take_next = "ln waiting working.tmp; mv working.tmp working; sync .; " + REMOVE
+    assert crash(take_next + "save finished 'job 9'") == 2
+    out = " ".join(capfd.readouterr().out.split())
+    assert "seems to move from working to finished" in out and "'job 9' is in no file" in out
+
+
+@needs_strace
 @pytest.mark.parametrize(
     ("before", "script"),
     [
@@ -106,7 +116,6 @@ def test_the_finding_names_the_files_and_the_order_for_a_real_move(place, capfd)
         # A backup by a hard link needs no sync of its own, also if it replaces an older one.
         ({}, "ln waiting old; " + REMOVE),
         ({"old": "job 9\n"}, "ln waiting old.tmp; mv old.tmp old; " + REMOVE),
-        ({"old": "job 9\n"}, "ln waiting old.tmp; mv old.tmp old; save waiting 'job 9'"),
         ({}, "ln waiting done; " + REMOVE + "sync done"),
         # This loses a job, but not a whole line.
         ({"a": "[1, 2]", "b": "[0]"}, "save a [2]; save b '[0, 1]'"),
@@ -246,11 +255,9 @@ def test_the_handoff_rule_equals_brute_force(start, steps, model_name):
 
         moving = set(missing)
         staying = before.keys() & after.keys()
-        old, new = ({path: it[path] for path in staying} for it in inodes[count : count + 2])
         for path in staying:
-            is_backed_up = old[path] in inodes[count + 1].values()
-            is_backup = new[path] in old.values()
-            moving -= before[path] if is_backed_up or is_backup else before[path] & after[path]
+            is_backed_up = inodes[count][path] in inodes[count + 1].values()
+            moving -= before[path] if is_backed_up else before[path] & after[path]
         return missing, moving
 
     atomic = replace(model, split_cross_rename=False)
