@@ -4,10 +4,26 @@ from __future__ import annotations
 
 import argparse
 import re
-from typing import TypeAlias
+from typing import Any, TypeAlias
 
 Subparsers: TypeAlias = "argparse._SubParsersAction[argparse.ArgumentParser]"
 """The type of a parser's subcommands, for which argparse has no public name."""
+
+
+class OneValue(argparse.Action):
+    """The action of an option that names something to check, or a program that judges it.
+
+    argparse lets a second value replace the first. That suits a setting such as --seed, but here
+    the command would pass without having checked what the user has named. So we refuse it.
+    """
+
+    def __call__(self, parser: Any, namespace: Any, value: Any, option: str | None = None) -> None:
+        # The option's own attribute cannot tell a value that was given from the default.
+        first = vars(namespace).setdefault(f"_first_{self.dest}", value)
+        if value != first:  # We quote neither, because a command may contain a password.
+            advice = "give it once, or run the command once for each value"
+            raise argparse.ArgumentError(self, f"has two different values; {advice}")
+        setattr(namespace, self.dest, value)
 
 
 def add_command(

@@ -37,7 +37,7 @@ from lychgate.log import escaped, queue_log
 from lychgate.queue.backend_store import NO_WORKER
 from lychgate_conformance.prose import counted
 from lychgate_tools.operate.directory import is_database, require_directory
-from lychgate_tools.options import add_command, positive
+from lychgate_tools.options import OneValue, add_command, positive
 from lychgate_tools.ui.errors import ExitCode, UserError
 from lychgate_tools.ui.progress import Progress
 from lychgate_tools.ui.tables import table
@@ -92,7 +92,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
             pattern("--error", dest="errors", help="only tasks whose error class matches")
 
         add("--app", metavar="MODULE[:CODEC]", help="take the codec from this module of yours")
-        add("--prefix", default="deferred-", help="the file names' prefix (default: %(default)s)")
+        add(
+            "--prefix",
+            action=OneValue,
+            default="deferred-",
+            help="the file names' prefix (default: %(default)s)",
+        )
 
 
 def run(args: argparse.Namespace) -> int:

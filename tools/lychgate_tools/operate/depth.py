@@ -20,6 +20,7 @@ from lychgate.disk.os_fs import OsFs
 from lychgate.stats import Stats
 from lychgate_conformance.durations import duration_or_zero
 from lychgate_tools.operate.directory import is_database, require_directory
+from lychgate_tools.options import OneValue
 from lychgate_tools.ui.errors import ExitCode, UserError
 from lychgate_tools.ui.terminal import Status, print_json, verdict
 
@@ -29,7 +30,10 @@ EXAMPLE = "lychgate depth storage --late 60"
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("store", metavar="STORE", help="a directory, or the URL of a database")
     parser.add_argument(
-        "--prefix", default=PREFIX, help="the prefix of the file names (default: %(default)s)"
+        "--prefix",
+        action=OneValue,
+        default=PREFIX,
+        help="the prefix of the file names (default: %(default)s)",
     )
     parser.add_argument(
         "--late",
