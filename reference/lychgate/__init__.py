@@ -47,6 +47,7 @@ from lychgate.queue.errors import (
     StoreUnavailable,
     TimeLimitExceeded,
     Unloadable,
+    UnrunnableResult,
     WorkerDied,
 )
 from lychgate.queue.options import TaskCall
@@ -92,6 +93,7 @@ __all__ = [
     "TimeLimitExceeded",
     "Undecodable",
     "Unloadable",
+    "UnrunnableResult",
     "UnsupportedPlatform",
     "WorkerDied",
     "configure",
