@@ -149,10 +149,9 @@ class Store(Protocol):
         """Count the stored tasks. This may read the whole store."""
 
     def close(self) -> None:
-        """Close the backend."""
+        """End the work that the store does by itself. The caller then closes the backend."""
 
 
-@runtime_checkable
 class SupportsStore(Protocol):
     """A backend has this method if it hands out claims by itself. Others get `BackendStore`."""
 

@@ -10,6 +10,7 @@ from dataclasses import asdict, dataclass
 
 from lychgate.backend import REQUIRED, check_backend, declared_by
 from lychgate.errors import ConfigError
+from lychgate.members import has_member
 from lychgate_conformance.adapter.python_adapter import Adapter, Json
 
 _UNTESTED = ("add_tasks", "adopt_tasks", "as_store", "change_tasks", "codec", "depth", "stats")
@@ -37,8 +38,8 @@ def queue_check(store: object) -> QueueCheck:
         check_backend(store)
     except ConfigError as error:
         rejection = str(error)
-    untested = [name for name in _UNTESTED if hasattr(store, name)]
-    missing = [name for name in REQUIRED if not hasattr(store, name)]
+    untested = [name for name in _UNTESTED if has_member(store, name)]
+    missing = [name for name in REQUIRED if not has_member(store, name)]
     return QueueCheck(rejection, declared_by(store)._asdict(), untested, missing)
 
 

@@ -49,7 +49,7 @@ def fs():
 def store(tmp_path, fs):
     """Yield a store with the due tasks a, b and c. Its clock stands, so no adoption becomes due."""
     disk = Disk(tmp_path / "store", fs=fs)
-    with closing(BackendStore(disk, ManualClock(START), NoThreads(), Stats())) as store:
+    with disk, closing(BackendStore(disk, ManualClock(START), NoThreads(), Stats())) as store:
         store.put([NewTask(name, {"name": name}, due) for due, name in enumerate("abc", 1)])
         yield store
 
@@ -139,7 +139,7 @@ def test_an_outcome_does_not_wait_for_the_adoption_of_another_thread(tmp_path):
 
     first, waits = None, []
     disk = SlowToAdopt(tmp_path)
-    with closing(BackendStore(disk, ManualClock(START), NoThreads(), Stats())) as store:
+    with disk, closing(BackendStore(disk, ManualClock(START), NoThreads(), Stats())) as store:
         store.put([NewTask("a", {})])
         first = store.claim(SLOT)
         adopter = threading.Thread(target=store.claim, args=[OTHER_SLOT])

@@ -215,7 +215,7 @@ def test_no_other_awaitable_is_awaited(
 
 
 class ShowsItsClass:
-    def __init__(self, work: Work) -> None:
+    def __init__(self, work: object) -> None:
         vars(self)["work"] = work
 
     def __getattribute__(self, name: str) -> object:

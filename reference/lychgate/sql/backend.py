@@ -162,7 +162,7 @@ class Sql:
 
         :meta private:
         """
-        return SqlStore(self._pool, self._options, self.codec, clock, self._stats, self.close)
+        return SqlStore(self._pool, self._options, self.codec, clock, self._stats)
 
     def add_task(
         self, task: object, publish_at: float | None = None, task_id: str | None = None

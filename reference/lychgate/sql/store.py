@@ -53,7 +53,6 @@ class SqlStore:
         codec: Codec,
         clock: Clock,
         stats: Stats,
-        close: Callable[[], None],
     ) -> None:
         self.lease = float(options.stale_threshold)
         self.poll_interval = float(options.claim_interval)
@@ -64,7 +63,6 @@ class SqlStore:
         self._codec = codec
         self._clock = clock
         self._stats = stats
-        self._close = close
         period = options.dead_tasks_retention_period
         self._retention = None if period is None else Sweeps(period)
 
@@ -317,7 +315,7 @@ class SqlStore:
         return Depth(int(waiting), int(due), None if oldest is None else max(0.0, float(oldest)))
 
     def close(self) -> None:
-        self._close()
+        """Do nothing, because the backend owns the connections."""
 
 
 def _fence(claim: Claim) -> Fence:
