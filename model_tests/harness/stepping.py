@@ -12,8 +12,8 @@ from typing import Any
 from lychgate.core.fs import Fs
 from model_tests.harness.scheduler import Process, Scheduler, Shutdown, SystemCall
 
-FACTS = frozenset({"now", "elapsed", "random", "pid", "boot", "resolve"})
-"""The methods of `Fs` that change nothing and cannot fail, so no thread stops before them."""
+FACTS = frozenset({"now", "elapsed", "random", "pid", "boot", "resolve", "give_to_owner"})
+"""The methods that change nothing in a simulation and cannot fail, so no thread stops at them."""
 
 
 class SteppedCall:

@@ -46,12 +46,15 @@ class StorageError(LychgateError, OSError):
 
     `action` says what the engine was doing, `cause` and `errno` give the system's reason, and
     `filename` is the file. If `definite` is False, the change may have been made all the same.
+    `remedy` says what to do, and by default follows from `errno`.
     """
 
-    def __init__(self, action: str, cause: OSError, path: str, definite: bool) -> None:
+    def __init__(
+        self, action: str, cause: OSError, path: str, definite: bool, remedy: str = ""
+    ) -> None:
         code = cause.errno or 0
         what = "nothing was changed" if definite else "the change may or may not have happened"
-        remedy = _REMEDIES.get(code, "fix the cause and call again")
+        remedy = remedy or _REMEDIES.get(code, "fix the cause and call again")
         reason = cause.strerror or str(cause)
         where = f" at {path!r}" if path else ""
         message = f"{action} failed{where} ({reason}): {what}; {remedy}"
@@ -60,12 +63,13 @@ class StorageError(LychgateError, OSError):
         self.action = action
         self.cause = OSError(code, reason)
         self.definite = definite
+        self.remedy = remedy
 
     def __str__(self) -> str:
         return str(self.strerror)  # OSError would add the number, and name the file a second time.
 
     def __reduce__(self) -> tuple[object, ...]:  # The error must survive pickling.
-        return type(self), (self.action, self.cause, self.filename, self.definite)
+        return type(self), (self.action, self.cause, self.filename, self.definite, self.remedy)
 
 
 _REMEDIES = {

@@ -5,6 +5,7 @@ tasks          batches the fsyncs of waiting tasks, and adopts the logs of ended
 depth          counts the tasks of all processes
 dead_tasks     reads dead tasks, and removes them by id or by age
 damage         saves damaged lines before an adoption or a compaction drops them
+owner          gives a log of root to the user who owns the store
 group_commit   lets callers that wait at the same time share one write and one fsync
 search         finds the lines of one id without parsing the others
 format, names  say what a line contains, and what the files are called

@@ -13,12 +13,10 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from lychgate.core.fs import Fs, OpenMode, Status, closing
-from lychgate.core.wal import Replay, replay
-from lychgate.disk.damage import DamagedLines, SavingWal
+from lychgate.core.wal import Replay, Wal, replay
 from lychgate.disk.failures import Reporting
 from lychgate.disk.foreign import is_foreign_log, not_understood
 from lychgate.disk.group_commit import GroupCommit
-from lychgate.disk.names import log_prefix
 from lychgate.errors import ClosedError, StorageError
 from lychgate.ids import TaskIds
 from lychgate.stats import Stats
@@ -68,9 +66,8 @@ class Tasks:
         fs: Fs,
         threads: Locks,
         directory: str,
-        prefix: str,
+        wal: Wal,
         fsync_frequency: float,
-        damaged: DamagedLines,
         stats: Stats,
     ) -> None:
         self._fs = fs
@@ -78,7 +75,7 @@ class Tasks:
         self._stats = stats
 
         self.ids = TaskIds(fs)
-        self._wal = SavingWal(fs, directory, log_prefix(prefix), damaged)
+        self._wal = wal
         self.writers = GroupCommit[Change](threads, self._write)
         self._fsync_timer = Timer(fsync_frequency)
 
