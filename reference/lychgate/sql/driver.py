@@ -131,7 +131,7 @@ class Failure:
     lost: bool = False
     """Only a new connection can help."""
     again: bool = False
-    """A conflict with other transactions has caused a rollback, so we try again at once."""
+    """Nothing was committed, and a second try may succeed, so we make it at once."""
     timed_out: bool = False
     """The client has stopped waiting. We do not try again, because the deadline has passed."""
     refused: bool = False
