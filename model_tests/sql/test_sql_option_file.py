@@ -97,6 +97,15 @@ def test_included_files(file, tmp_path):
     assert client_options(file) == {"user": "b.cnf", "password": "p"}
 
 
+@pytest.mark.parametrize("above", ["", "[client]", "[mariadbd]"])
+def test_an_optional_directory_is_included_below_any_group(file, tmp_path, above):
+    (tmp_path / "more").mkdir()
+    (tmp_path / "more" / "tls.cnf").touch(0o600)
+    (tmp_path / "more" / "tls.cnf").write_text("[client]\nssl-ca=ca.pem\n")
+    file.write_text(f"{above}\n?includedir {tmp_path}/more\n?includedir {tmp_path}/missing\n")
+    assert client_options(file) == {"ssl-ca": "ca.pem", "ssl": "on"}
+
+
 @pytest.mark.parametrize("line", ["!include ~/a.cnf", "!include ~/gone/../a.cnf", "!includedir ~"])
 def test_an_include_is_found_where_mariadb_finds_it(file, tmp_path, monkeypatch, line):
     home = tmp_path / "home"

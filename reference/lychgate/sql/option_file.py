@@ -131,7 +131,7 @@ def options_in(path: Path, depth: int = 0) -> Iterator[Option]:
         if not line or line.startswith(("#", ";")):
             continue
 
-        if line.startswith("!"):
+        if line.startswith(("!", "?")):
             if depth == _INCLUDES_DEPTH_MAX:
                 raise ConfigError(f"{place}: the files include each other too deeply")
             for included in _included(line, place):
@@ -171,8 +171,11 @@ def _read_pipe(path: Path) -> bytes:
 
 
 def _included(line: str, place: str) -> list[Path]:
-    """Return the files that `!include` or `!includedir` names."""
-    directive = re.fullmatch(r"!\s*(include|includedir)\s+(.+)", line)
+    """Return the files that `!include` or `!includedir` names.
+
+    With `?` in place of `!`, MariaDB skips what it may not read. We always do that.
+    """
+    directive = re.fullmatch(r"[!?]\s*(include|includedir)\s+(.+)", line)
     if directive is None:
         raise ConfigError(f"{place}: write !include FILE or !includedir DIRECTORY")
 
