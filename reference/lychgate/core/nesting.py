@@ -23,7 +23,8 @@ def check_nesting(value: object, outer: tuple[int, ...] = ()) -> None:
     if len(outer) == NESTING_MAX or id(value) in outer:
         raise ValueError(TOO_DEEP)
 
-    parts = value.values() if isinstance(value, dict) else value
+    # The keys of a subclass may also be its attributes, and so hide the method `values`.
+    parts = dict.values(value) if isinstance(value, dict) else value
     for part in parts:
         if isinstance(part, CONTAINERS):
             check_nesting(part, (*outer, id(value)))
