@@ -8,17 +8,17 @@ from lychgate.queue.task import Registry
 ORDER = {"items": [{"sku": "tea"}], "keys": 1, "values": 2, "copy": 3}
 
 
-class Attributes(dict):
+class Attributes(dict[str, object]):
     def __init__(self, fields):
         super().__init__(fields)
         self.__dict__ = self
 
 
-class Properties(dict):
+class Properties(dict[str, object]):
     items = property(lambda self: self["items"])
 
 
-class MultiDict(dict):
+class MultiDict(dict[str, object]):
     """It keeps a list for each key and shows the last value, as Django's `QueryDict` does."""
 
     def __init__(self, fields):

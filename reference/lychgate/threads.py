@@ -6,9 +6,11 @@ only one runs at a time, so that it decides who runs next. The stores need only 
 
 from __future__ import annotations
 
+import sys
 import threading
 import time
 from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
 from operator import attrgetter
 from typing import Any, Protocol
 
@@ -58,6 +60,14 @@ class Threads(Locks, Protocol):
 
     def sleep(self, seconds: float) -> None:
         """Let the calling thread wait."""
+
+
+def unless_finalizing(lock: AbstractContextManager[object]) -> AbstractContextManager[object]:
+    """Return a lock against forks, or nothing once Python has stopped its daemon threads.
+
+    A `close` in `__del__` runs after that. No thread can fork then, but one may have kept the lock.
+    """
+    return nullcontext() if sys.is_finalizing() else lock
 
 
 class _OsCondition(threading.Condition):

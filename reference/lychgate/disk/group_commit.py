@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import enum
 import errno
+import sys
 from collections.abc import Callable
 from copy import copy
 from functools import partial
@@ -118,6 +119,11 @@ class GroupCommit(Generic[T]):
 
     def _in_turn(self, function: Callable[[], R]) -> R:
         """Call a function under the lock `_turn`, for which we wait at most `_wait_seconds`."""
+        if sys.is_finalizing() and len(self._callers) > 1:  # The other one will never go on.
+            cause = OSError(errno.EDEADLK, "Python has stopped a daemon thread in its call")
+            remedy = "close the store before Python exits, as in a function for atexit"
+            raise StorageError("using the store", cause, "", definite=False, remedy=remedy)
+
         try:
             if not self._turn.acquire(timeout=self._wait_seconds):
                 raise DeadTasksLockTimeout(

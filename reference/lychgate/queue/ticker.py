@@ -5,6 +5,7 @@ The thread exists only while the backend is being changed, or has something to d
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
@@ -58,6 +59,8 @@ class Ticker:
         self._has_thread = True
 
     def close(self) -> None:
+        if sys.is_finalizing():  # Python has stopped our thread, which may have kept the lock.
+            return
         with self._state:
             self._is_closed = True
             self._state.notify_all()

@@ -10,6 +10,7 @@ a queue. Such a caller names a claim only by its task, so the layer remembers th
 from __future__ import annotations
 
 import math
+import sys
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -415,6 +416,10 @@ class Sql:
         Raises:
             SqlError: The claims may not have ended. They then end when they are stale.
         """
+        if sys.is_finalizing():  # Python has stopped its daemon threads, which keep their locks.
+            self._pool.forget_stopped_threads()
+            self._caller().lock = self._threads.lock()
+
         try:
             with suppress(ClosedError):
                 self.set_running(False)

@@ -196,6 +196,10 @@ class Pool:
             with suppress(LychgateError):  # A fork cannot fail, and the next call tries again.
                 self.read("locate", restore_location)
 
+    def forget_stopped_threads(self) -> None:
+        """At Python's exit, take a new lock, because a daemon thread may have kept the old one."""
+        self._free = self._threads.condition()
+
     def check_open(self) -> None:
         if self._closed:
             raise ClosedError("this backend was closed; open a new one")
