@@ -417,7 +417,7 @@ def test_a_function_that_returns_a_coroutine_fails_alone(app: App) -> None:
     queue = app.queue(ONE)
     queue.enqueue_many([TaskCall(faulty), TaskCall(sound)])
     queue.run(until_idle=True)
-    assert app.dead() == [("faulty", "lychgate.ConfigError")]
+    assert app.dead() == [("faulty", "lychgate.UnrunnableResult")]
     assert queue.stats()["queue_completed"] == 1
 
 

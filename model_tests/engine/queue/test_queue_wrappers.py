@@ -67,19 +67,21 @@ def on_disk(wrap):
     return lambda path: wrap(Disk(path))
 
 
-def on_sqlite(wrap):
-    def backend(path):
-        url = f"sqlite:///{path / 'tasks.db'}"
-        apply(driver_of(url, str))
-        return wrap(Sql(url, claim_interval=0.02))
+def with_tables(path):
+    url = f"sqlite:///{path / 'tasks.db'}"
+    apply(driver_of(url, str))
+    return url
 
-    return backend
+
+@pytest.fixture
+def url(tmp_path):
+    return with_tables(tmp_path)
 
 
 BACKENDS = {
     **{wrap.__name__: on_disk(wrap) for wrap in (Forwarding, Timing, Sealing, around_sealing)},
     "subclass": SealingDisk,
-    "sql": on_sqlite(Forwarding),
+    "sql": lambda path: Forwarding(Sql(with_tables(path), claim_interval=0.02)),
 }
 
 
@@ -184,16 +186,23 @@ def test_a_getattr_that_answers_every_name_adds_no_method(answer, tmp_path):
 
 @pytest.mark.parametrize("queue_class", [Queue, aio.Queue])
 @pytest.mark.parametrize("method", ["add_task", "remove_task", "add_dead_task", "depth"])
-@pytest.mark.parametrize("base", [Forwarding, Memory])
-def test_a_method_that_the_queue_would_not_call_is_refused(base, method, queue_class):
+@pytest.mark.parametrize("base", [Forwarding, Sql])
+def test_a_method_of_sql_that_the_queue_would_not_call_is_refused(base, method, queue_class, url):
     own = type("Own", (base,), {method: lambda self: None})
-    backend = own() if base is Memory else own(Memory())
-    for given in (backend, Forwarding(backend)):
-        with pytest.raises(ConfigError, match=f"would never call {method} of"):
-            queue_class(given)
+    with closing(own(url) if base is Sql else own(Sql(url))) as backend:
+        for given in (backend, Forwarding(backend)):
+            with pytest.raises(ConfigError, match=f"would never call {method} of"):
+                queue_class(given)
 
 
-def test_a_wrapper_of_sql_may_have_the_methods_that_a_queue_calls(tmp_path):
+def test_a_spy_on_a_method_that_memory_does_not_use_is_refused():
+    memory = Memory()
+    memory.add_task = lambda *args, **kwargs: None
+    with pytest.raises(ConfigError, match="would never call add_task of Memory"):
+        Queue(memory)
+
+
+def test_a_wrapper_of_sql_may_have_the_methods_that_a_queue_calls(url):
     calls = []
 
     class Watching(Forwarding):
@@ -205,7 +214,7 @@ def test_a_wrapper_of_sql_may_have_the_methods_that_a_queue_calls(tmp_path):
             calls.append("close")
             self.inner.close()
 
-    with Queue(on_sqlite(Watching)(tmp_path)) as queue:
+    with Queue(Watching(Sql(url))) as queue:
         queue.retry_all_dead()
     assert calls == ["list", "close"]
 

@@ -107,6 +107,15 @@ class Sql:
         "fork_safe": True,
     }
 
+    unused_by_queues: ClassVar[tuple[str, ...]] = (
+        *("add_task", "remove_task", "pending_tasks", "add_dead_task", "remove_dead_tasks"),
+        *("tick", "sync", "depth"),
+    )
+    """A queue calls the result of `as_store` in place of these methods.
+
+    :meta private:
+    """
+
     def __init__(
         self,
         url: str,
