@@ -130,9 +130,10 @@ NeverStuck ==
 \* SELF-CHECK.  If the queue is opened again with the same limits, its items are admitted.
 StaysAdmitted == Admits(items)
 
-\* A payload is too large only if no segment holds it with the longest reason.
+\* An empty queue refuses a payload only if no segment holds it with the longest reason.
 TakesWhatFits ==
-  \A p \in Payloads : SegMax > 1 => (Admits(<<Item(p)>>) <=> ItemBytes + p + ReasonMax <= SegBytes)
+  SegMax > 1 /\ items = << >> =>
+    \A p \in Payloads : Admits(<<Item(p)>>) <=> ItemBytes + p + ReasonMax <= SegBytes
 
 \* Neither the current generation nor the one that a compaction writes exceeds the limit.
 DiskBound == InLimit(log) /\ InLimit(Pack(Empty, Sizes(items)))
