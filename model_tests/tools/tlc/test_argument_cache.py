@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -145,17 +146,36 @@ def test_only_a_parameter_that_passes_a_choice_on_is_unsafe() -> None:
     assert found == safe
 
 
+def _write(folder: Path, action: str) -> None:
+    for name, source in _MODULES.items():
+        (folder / f"{name}.tla").write_text(source)
+    config = f"INIT Init NEXT {action} CONSTANT Hook <- Pick INVARIANT NeverTwo"
+    (folder / "Pair.cfg").write_text(config)
+
+
 @pytest.mark.parametrize("action", ["ThroughLet", "ThroughSum"])
 def test_a_stale_argument_hides_no_violation(
     action: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """Plain TLC 2.15 passes both models, and plain TLC 2.19 the second."""
-    for name, source in _MODULES.items():
-        (tmp_path / f"{name}.tla").write_text(source)
-    (tmp_path / "Pair.cfg").write_text(
-        f"INIT Init NEXT {action} CONSTANT Hook <- Pick INVARIANT NeverTwo"
-    )
+    _write(tmp_path, action)
     assert main(["check", str(tmp_path)]) == ExitCode.FAILED
-    out, err = capsys.readouterr()
+    out = capsys.readouterr().out
     assert "violates NeverTwo" in out and "LazyValue" not in out
-    assert "cache of arguments could hide states" in err and "the argument at Pair:" in err
+
+
+@pytest.mark.parametrize(("version", "is_off"), [("", True), ("2.19", True), ("2026.03.19", False)])
+def test_only_a_tlc_that_may_lack_the_repair_loses_its_cache(
+    version: str,
+    is_off: bool,
+    tmp_path: Path,
+    capsys: pytest.CaptureFixture[str],
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    tools = replace(toolchain.find(), version=version)
+    monkeypatch.setattr(toolchain, "find", lambda: tools)
+    _write(tmp_path, "ThroughSum")
+    main(["check", str(tmp_path)])
+    err = capsys.readouterr().err
+    assert ("cache of arguments could hide states" in err) == is_off
+    assert ("the argument at Pair:" in err) == is_off

@@ -176,6 +176,52 @@ def test_a_wrong_library_is_refused(check: Check, library: str, said: str) -> No
     assert code == ExitCode.USAGE and said in out
 
 
+_TWO_VERSIONS = {
+    "Turn.tla": _counter("Turn"),
+    "v2/Turn.tla": _counter("Turn", limit=2),  # This version violates Low.
+    "models/MC.tla": _module("MC", "EXTENDS Between"),
+    "models/Between.tla": _module("Between", "EXTENDS Turn"),
+    "models/MC.cfg": _CONFIG,
+}
+
+
+@pytest.mark.parametrize("library", ["v2", "v2.jar"])
+@pytest.mark.parametrize("model", ["models/MC.tla", "models"])
+def test_a_module_that_differs_above_and_in_a_library_is_refused(
+    check: Check, model: str, library: str
+) -> None:
+    _write(_TWO_VERSIONS)
+    _jar("v2.jar", {"Turn.tla": _TWO_VERSIONS["v2/Turn.tla"]})
+    code, out = check(model, "--library", library)
+    said = " ".join(out.split())
+    assert code == ExitCode.FAILED and "the module Turn has different texts" in said
+    assert f"{library}/Turn.tla" in said and "with --library ." in said
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("libraries", "files", "found"),
+    [
+        ("v2 .", {}, "MC violates Low"),
+        (". v2", {}, "MC holds"),
+        ("v2", {"models/Turn.tla": _counter("Turn")}, "MC holds"),
+        (
+            "v2",
+            {"v2/Turn.tla": _counter("Turn").replace("\n", "\r\n").encode("utf-8-sig")},
+            "MC holds",
+        ),
+        ("v3", {"v3/Unused.tla": "one", "Unused.tla": "another"}, "MC holds"),
+    ],
+    ids=["library first", "folder first", "own module", "same text", "unused module"],
+)
+def test_a_module_with_one_meaning_is_used(
+    check: Check, libraries: str, files: dict[str, str | bytes], found: str
+) -> None:
+    _write({**_TWO_VERSIONS, **files})
+    _, out = check("models/MC.tla", *(f"--library={word}" for word in libraries.split()))
+    assert found in " ".join(out.split())
+
+
 # --- configurations of any name ---------------------------------------------------------------
 
 
@@ -192,6 +238,17 @@ def test_the_suggested_trace_keeps_the_configuration_and_the_library(check: Chec
     assert code == ExitCode.FAILED and "x becomes 2" in out
 
 
+@pytest.mark.slow
+def test_each_configuration_is_checked_once_even_if_two_have_one_name(check: Check) -> None:
+    module = _counter("Turn").replace("====", "Lower == x < 2\n====")
+    _write({"Turn.tla": module, "a/quick.cfg": f"{_CONFIG} Lower", "b/quick.cfg": _CONFIG})
+    code, out = check(
+        "Turn.tla", "--config=a/quick.cfg", "--config=b/quick", "--config=b/quick.cfg"
+    )
+    assert code == ExitCode.FAILED and "1 of 2 models not as expected" in out
+    assert "see why: lychgate check --config a/quick.cfg --trace Turn.tla" in out
+
+
 @pytest.mark.parametrize(
     ("words", "code", "said"),
     [
@@ -201,11 +258,13 @@ def test_the_suggested_trace_keeps_the_configuration_and_the_library(check: Chec
         ("--spec spec Turn --config quick", ExitCode.USAGE, "takes the path of a module"),
         ("spec/Turn --config slow.cfg", ExitCode.USAGE, "no configuration at slow.cfg"),
         ("spec --config spec/quick.cfg", ExitCode.USAGE, "needs the path of a module"),
+        ("spec/Turn --config slow --config quick", ExitCode.USAGE, "no configuration at slow"),
+        ("--trace spec/Turn --config quick --config full", ExitCode.USAGE, "Give one --config"),
         ("--config spec/quick.cfg", ExitCode.USAGE, "needs one module"),
     ],
 )
 def test_a_configuration_is_found_as_by_tlc(check: Check, words: str, code: int, said: str) -> None:
-    _write({"spec/Turn.tla": _counter("Turn"), "spec/quick.cfg": _CONFIG})
+    _write({"spec/Turn.tla": _counter("Turn"), "spec/quick.cfg": _CONFIG, "full.cfg": _CONFIG})
     seen, out = check("--list", *words.split())
     assert seen == code and said in out
 

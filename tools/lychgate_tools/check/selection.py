@@ -143,7 +143,7 @@ def _models_in(spec: Spec) -> tuple[list[TlcModel], list[Refusal]]:
 
 
 def _with_config(words: Sequence[str], args: argparse.Namespace) -> Selection:
-    """Return the model that consists of the one path in `words`, and the file of --config."""
+    """Return a model for each --config, whose module is the one path in `words`."""
     if len(words) != 1 or words[0].endswith((".cfg", "/")):
         message = "--config needs one module, as in: lychgate check Log.tla --config quick.cfg"
         raise UserError(message, ExitCode.USAGE)
@@ -158,15 +158,30 @@ def _with_config(words: Sequence[str], args: argparse.Namespace) -> Selection:
         raise UserError(message, ExitCode.USAGE)
     module = module.parent.resolve() / module.name
 
-    # TLC also looks beside the module, and needs no suffix.
-    names = args.config, f"{args.config}.cfg"
-    candidates = [folder / name for folder in (Path(), module.parent) for name in names]
+    configs = [_find_config(word, module.parent) for word in args.config]
+    models = _read_models(configs, module)
+    return Selection(Spec(module.parent), models, [], is_by_path=True, module_file=module)
+
+
+def _find_config(word: str, module_folder: Path) -> Path:
+    """Return the absolute path of a --config. TLC looks beside the module too, and adds .cfg."""
+    names = word, f"{word}.cfg"
+    candidates = [folder / name for folder in (Path(), module_folder) for name in names]
     config = next(filter(os.path.isfile, candidates), None)
     if config is None:
-        raise UserError(f"there is no configuration at {args.config}", ExitCode.USAGE)
+        raise UserError(f"there is no configuration at {word}", ExitCode.USAGE)
+    return config.parent.resolve() / config.name
 
-    model = read_model(config.stem, config.parent.resolve() / config.name, module)
-    return Selection(Spec(module.parent), [model], [], is_by_path=True, module_file=module)
+
+def _read_models(configs: Sequence[Path], module: Path | None = None) -> list[TlcModel]:
+    """Read each configuration once. Files with the same name are called by their paths."""
+    configs = list(dict.fromkeys(configs))
+    uses = Counter(config.stem for config in configs)
+    models = []
+    for config in configs:
+        name = config.stem if uses[config.stem] == 1 else str(shown(config))
+        models.append(read_model(name, config, module))
+    return models
 
 
 def _spec(args: argparse.Namespace) -> tuple[Spec | None, tuple[str, ...]]:
@@ -208,20 +223,12 @@ def _by_path(words: Sequence[str], paths: Sequence[str], spec: Spec | None) -> S
             large += [model for model in inside if model.is_large]
         else:
             configs.append(_config_of(word))
-    configs = list(dict.fromkeys(configs))
-
-    # Files in different folders may have the same name, and are then called by their paths.
-    uses = Counter(config.stem for config in configs)
-    models = []
-    for config in configs:
-        name = config.stem if uses[config.stem] == 1 else str(shown(config))
-        models.append(read_model(name, config))
 
     files = [*configs, *(model.path for model in large), *(each.config for each in refused)]
     common_folder = Path(os.path.commonpath([file.parent for file in files]))
     return Selection(
         Spec(common_folder),
-        models,
+        _read_models(configs),
         left_out=[model.name for model in large if model.path not in configs],
         is_by_path=True,
         refused=list(dict.fromkeys(refused)),
