@@ -9,6 +9,7 @@ from pathlib import Path
 from lychgate_conformance.prose import counted
 from lychgate_dev.run.judge import Report
 from lychgate_dev.run.parts import Part
+from lychgate_tools.tlc.toolchain import how_to_upgrade
 from lychgate_tools.ui.errors import ExitCode
 from lychgate_tools.ui.terminal import Status
 
@@ -93,6 +94,8 @@ def _of_check(report: Report) -> list[str]:
     headline = f"{holding} models hold"
     if holding < total:
         headline += f", {total - holding} broken designs fail as intended"
+    if report["tlc_can_miss_states"]:
+        return [headline, f"this TLC can miss states; {how_to_upgrade()}"]
     return [headline]
 
 
