@@ -74,6 +74,11 @@ class PlainQueue:
 
     def explain(self, states: Collection[State], call: Call) -> Violation:
         """Name the mildest bug that explains a result, because several states are possible."""
+        if call.method == "pending_tasks":  # An item is lost only if every state has it.
+            allowed = ([item.record for item in sorted(state)] for state in states)
+            if difference := _ITEMS.difference(call.parsed(_shown), allowed):
+                return difference
+
         wrong = _wrong_pop if call.method == "pop" else _wrong_list
         violations = filter(None, (wrong(state, call) for state in states))
         return max(violations, key=lambda each: (list(Effect).index(each.effect), str(each)))
