@@ -106,6 +106,28 @@ def test_each_pop_returns_the_oldest_item_or_none(store, calls, text):
     assert text in finding.text
 
 
+def test_a_history_has_no_due_time_because_push_takes_none():
+    options = Options(["calls"], "task:a,publish_at=null task:b,publish_at=past", shrinks=False)
+    text = as_text(run(Target(LastInFirstOut), options))
+    assert "push('a#1')" in text and "push('b#2')" in text
+
+
+class EmptiesItsFileFirst(SegmentQueue):
+    def push(self, text):
+        for segment in self.segments:
+            file = self.segment(segment)
+            content = file.read_bytes()
+            file.write_bytes(content)
+        super().push(text)
+
+
+@needs_injector
+def test_the_item_of_a_killed_push_is_not_blamed_because_it_may_be_missing():
+    options = Options(["kill"], "task:a | task:e |", shrinks=False)
+    findings = run(Target(EmptiesItsFileFirst), options).findings
+    assert {finding.text for finding in findings} == {"the item 'a#1' is lost"}
+
+
 def test_several_processes_may_share_a_plain_queue():
     target = Target(Fifo, {"multi_process": True})
     report = run(target, Options(["calls"], "open 2/task:a task:b done 2/done done"))

@@ -6,6 +6,8 @@ victim      numbers the system calls of a worker, and gives them their faults
 target      is the backend under test, with its pool of workers
 worker      is one adapter process, as the suite sees it
 launch      turns a forked child into that process
+libraries   imports what that child may inherit
+printed     collects what the workers print
 injector    holds a worker's system calls, and makes them fail or end early
 commands    names the request that a held call sends to a server
 commute     finds the pauses that would only repeat another

@@ -111,7 +111,9 @@ def try_race(backend: BackendUnderTest, name: str, known: Collection[Signature] 
     cause = Cause(Trigger.RACE, f"Workers 1 to 3 compete at the same moment for {race.state}.")
     focus = Focus(backend.model, runner.run.history, violation)
     history = _failed_round(runner.run, round_starts, focus)
-    findings.append(replace(finding, cause=cause, scenario=None, history=history))
+    findings.append(
+        replace(finding, cause=cause, scenario=None, history=history, depends_on_chance=True)
+    )
     return Trial(runner.run, findings)
 
 

@@ -138,12 +138,16 @@ class SweepResult:
     # The schedule needs to know what the sweep has cost.
     steps_taken: int = 0
     work_done: float = 0.0
-    seconds: float = 0.0
 
     # Later steps use what earlier ones have learnt.
     tried: _TriedFaults = field(default_factory=_TriedFaults)
     missing_syncs: set[MissingSyncPattern] = field(default_factory=set)
     workloads: dict[str, WorkloadResult] = field(default_factory=dict)
+
+    @property
+    def is_judged(self) -> bool:
+        """Whether any of its runs has passed or failed the guarantee of its kind."""
+        return self.tally.passed + self.tally.failed > 0
 
     def add_failure(self, new: Finding) -> None:
         if new.effect is Effect.HANGS:

@@ -17,6 +17,7 @@ from lychgate_conformance import Options, Report, Target, run
 from lychgate_conformance.adapter.plain_store import KeyValue
 from lychgate_conformance.contract.linearizability import Effect
 from lychgate_conformance.mutants.stores.control import Control
+from lychgate_conformance.report.finding_text import finding_text
 from lychgate_conformance.report.text import as_text
 from lychgate_conformance.search import budget
 from model_tests.conformance.contract.written_history import History
@@ -62,7 +63,16 @@ def test_a_finding_names_the_calls_that_ran_at_once(bug: Any, title: str) -> Non
 
     [finding] = with_threads(Target(Store)).findings
     assert str(finding.signature) == f"threads {title}"
-    assert "list_dead_tasks (thread 4). A repeat may need several tries." in finding.cause.text
+    assert "list_dead_tasks (thread 4)." in finding.cause.text
+    assert "it depends on chance" in finding_text(finding)
+    assert "--scenario threads --samples 10 " in finding.recheck
+    assert "--samples" not in finding.command
+
+
+@pytest.mark.parametrize(("scenario", "has_note"), [("threads", True), ("add-task", False)])
+def test_a_pass_of_that_recheck_says_that_it_is_no_proof(scenario: str, has_note: bool) -> None:
+    report = run(Target(Control), Options(["calls", "threads"], scenario))
+    assert report.exit_code == 0 and ("no proof" in as_text(report)) == has_note
 
 
 @pytest.mark.slow

@@ -49,6 +49,12 @@ def test_a_bug_that_shows_in_turn_is_not_called_a_race() -> None:
     assert [finding.kind for finding in report.findings] == [Kind.CALLS]
 
 
+def test_the_fix_of_a_race_is_checked_with_ten_times_the_samples() -> None:
+    with catalogue()["claim-in-one-statement"].running() as program:
+        [finding] = run(Target(program), Options(scenario="race-new", samples=2)).findings
+    assert finding.depends_on_chance and "--scenario race-new --samples 20 " in finding.recheck
+
+
 def test_a_known_double_claim_explains_every_effect_of_its_race() -> None:
     """Worker 2 finishes the task that both claim, so it first shows as one that has come back."""
     scenario = "task:a tick | pending @7:go(2/pending 2/done:held) |"

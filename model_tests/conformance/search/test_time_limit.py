@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import itertools
 import time
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -12,11 +14,13 @@ from lychgate_conformance import Kind, Options, Report, Signature, Target, run
 from lychgate_conformance.contract.linearizability import Effect
 from lychgate_conformance.execution.runner import run_scenario
 from lychgate_conformance.report.data import as_junit
+from lychgate_conformance.report.finding_text import finding_text
 from lychgate_conformance.report.text import as_text
-from lychgate_conformance.search import diagnose, trial
+from lychgate_conformance.search import budget, diagnose, trial
 from model_tests.conformance import job_table
 from model_tests.conformance.inner_pytest import run_pytest
-from model_tests.harness.needs import needs_injector
+from model_tests.conformance.small_stores import ForgetsTheDirectory
+from model_tests.harness.needs import needs_injector, needs_strace
 
 DAY_S = 24 * 60 * 60
 
@@ -41,6 +45,7 @@ def test_a_kind_passes_as_partial_and_one_without_a_run_is_inconclusive() -> Non
     assert as_text(report).startswith("calls  ok  1 run  (partial")
     assert "; no run of claim-batch, claim-when-swept, retry, and " in as_text(report)
     assert "some scenarios not reached" in as_text(report).splitlines()[-1]
+    assert f"1 of the {report.steps_known} steps known so far; more appear" in as_text(report)
     assert "kill: no scenario was tested" in as_text(report)
     assert as_junit(report).count("<failure") == 1 and "1 run  (partial" in as_junit(report)
 
@@ -101,3 +106,38 @@ def test_shrinking_ends_at_its_own_limit(monkeypatch: pytest.MonkeyPatch) -> Non
     options = Options(["calls"], "task:a task:b tick", time_limit_s=DAY_S)
     [finding] = run(Target(job_table.ListsTwice), options).findings
     assert str(finding.scenario) == "task:a task:b tick"
+
+
+def test_shrinking_has_a_limit_even_if_the_run_has_none(monkeypatch: pytest.MonkeyPatch) -> None:
+    options = Options(["calls"], "task:a task:b task:c task:d")
+    [finding] = run(Target(job_table.ListsTwice), options).findings
+    assert str(finding.scenario) == "task:a" and "lack of time" not in finding_text(finding)
+
+    # The first run only repeats the finding, the second leaves out all, and the third a half.
+    runs = itertools.count(1)
+    last_run = a_day_later_after(trial.try_history, monkeypatch)
+
+    def attempt(*arguments: Any) -> trial.Trial:
+        result: trial.Trial = (last_run if next(runs) == 3 else trial.try_history)(*arguments)
+        return result
+
+    monkeypatch.setattr(diagnose, "try_history", attempt)
+    [finding] = run(Target(job_table.ListsTwice), options).findings
+    assert str(finding.scenario) == "task:a task:b" and "lack of time" in finding_text(finding)
+
+
+POWER_CUT = Options(["power-cut"], "open | task:a | task:b", fail_fast=True)
+
+
+@needs_strace
+def test_that_limit_leaves_a_power_cut_its_fix(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(budget, "SHRINK_S", 0)
+    [finding] = run(Target(ForgetsTheDirectory), POWER_CUT).findings
+    assert finding.is_shrinking_unfinished and finding.fix and finding.file_systems
+
+
+@needs_strace
+def test_a_fix_that_the_time_limit_has_cost_is_mentioned(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(budget, "DIAGNOSIS_S", 0)
+    [finding] = run(Target(ForgetsTheDirectory), replace(POWER_CUT, time_limit_s=DAY_S)).findings
+    assert finding.fix is None and "no time was left to look for one" in finding_text(finding)

@@ -4,18 +4,19 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Collection, Generator, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from lychgate_conformance.contract.linearizability import (
     CheckGivenUp,
 )
 from lychgate_conformance.contract.scenario import Scenario
+from lychgate_conformance.execution.run import Run
 from lychgate_conformance.execution.target import BackendUnderTest
 from lychgate_conformance.powercut.models import MODELS, VERDICT_MODELS
 from lychgate_conformance.powercut.models import Model as FileSystem
 from lychgate_conformance.powercut.replay import Cut
 from lychgate_conformance.search import budget
-from lychgate_conformance.search.finding import Finding, Kind, abridged
+from lychgate_conformance.search.finding import Finding, Kind, Transcript, abridged
 from lychgate_conformance.search.focus import Focus
 from lychgate_conformance.search.history_text import events_until
 from lychgate_conformance.search.options import Options
@@ -28,7 +29,12 @@ from lychgate_conformance.search.power_cuts.missing_syncs import (
 )
 from lychgate_conformance.search.power_cuts.search import CrashSearch
 from lychgate_conformance.search.power_cuts.site import crash_site
-from lychgate_conformance.search.power_cuts.text import calls_until_crash, events_until_crash
+from lychgate_conformance.search.power_cuts.text import (
+    calls_until_crash,
+    events_until_crash,
+    transcript_across,
+)
+from lychgate_conformance.search.transcript import transcript_of
 from lychgate_conformance.search.trial import (
     EVENTS_MAX,
     Trial,
@@ -179,4 +185,16 @@ def _finding_in(bad: BadState, kind: Kind, name: str, scenario: Scenario) -> Fin
         needs_page_end=bad.needs_page_end,
         stderr=violation.stderr,
         faults=kills_and_errors_in(bad.crashes.run, calls),
+        transcript=_transcript(bad, recovery, focus),
     )
+
+
+def _transcript(bad: BadState, recovery: Run, focus: Focus) -> Transcript | None:
+    """Return what `--keep` needs. Its files are those of the crash, before the failed recovery."""
+    backend = bad.crashes.backend
+    if not backend.keeps_transcripts:
+        return None
+
+    after = transcript_of(recovery, focus, backend.target.secrets)
+    whole = transcript_across(bad.crashes, bad.cut, after, focus)
+    return replace(whole, files=bad.crashes.files(bad.cut) if backend.keeps_files else None)

@@ -1,0 +1,87 @@
+"""The work on the new findings of a run, which diagnoses each one, and replays it for `--keep`."""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Callable
+from contextlib import closing
+
+from lychgate_conformance.errors import SuiteError
+from lychgate_conformance.execution.deadline import Deadline
+from lychgate_conformance.execution.foreign import ForeignTasks
+from lychgate_conformance.execution.target import BackendUnderTest
+from lychgate_conformance.prose import counted
+from lychgate_conformance.search import budget
+from lychgate_conformance.search.diagnose import diagnose
+from lychgate_conformance.search.finding import Finding
+from lychgate_conformance.search.options import Options
+from lychgate_conformance.search.pool import in_processes
+from lychgate_conformance.search.replay import replay
+from lychgate_conformance.search.schedule import OnFinding, OnProgress
+
+SHRINKING = "shrinking"
+REPLAYING = "replaying"
+"""The name that `OnProgress` gets begins with one of these. Its numbers then count findings."""
+
+
+def diagnose_all(
+    backend: BackendUnderTest, findings: list[Finding], options: Options, on_progress: OnProgress
+) -> None:
+    """Replace each finding with its diagnosis. One whose diagnosis fails stays as it was."""
+    has_limit = options.time_limit_s is not None
+    deadline = time.monotonic() + budget.DIAGNOSIS_S if has_limit else math.inf
+
+    def work(index: int, on_attempt: OnFinding) -> Finding:
+        # The findings that still wait get their share of the time, so that they get their fixes.
+        turns_left = math.ceil((len(findings) - index) / options.jobs)
+        shrink_s = min(budget.SHRINK_S, (deadline - time.monotonic()) / turns_left)
+        backend.deadline = Deadline(deadline)
+        return diagnose(backend, findings[index], options, shrink_s, on_attempt)
+
+    _replace_each(backend, findings, work, options.jobs, SHRINKING, on_progress)
+
+
+def replay_all(
+    backend: BackendUnderTest, findings: list[Finding], options: Options, on_progress: OnProgress
+) -> None:
+    """Run each finding once more, whatever the time limit, and add the files that it leaves."""
+
+    def work(index: int, _: OnFinding) -> Finding:
+        backend.deadline = Deadline()
+        return replay(backend, findings[index], options)
+
+    _replace_each(backend, findings, work, options.jobs, REPLAYING, on_progress)
+
+
+def _replace_each(
+    backend: BackendUnderTest,
+    findings: list[Finding],
+    work: Callable[[int, OnFinding], Finding],
+    jobs: int,
+    activity: str,
+    on_progress: OnProgress,
+) -> None:
+    """Replace each finding with what `work` makes of it. Interim results outlive an interrupt."""
+    done = 0
+    total = len(findings)
+    on_progress(done, total, f"{activity} the findings", 0.0)
+
+    outcomes = in_processes(work, list(range(total)), jobs, backend.end_workers)
+    with closing(outcomes):
+        for index, result, is_final in outcomes:
+            if isinstance(result, ForeignTasks):
+                raise result
+            if not isinstance(result, SuiteError):
+                findings[index] = result
+            done += is_final
+            on_progress(done, total, f"{activity} {_subject(findings[index])}", 0.0)
+
+
+def _subject(finding: Finding) -> str:
+    """Name a finding, and say how long its scenario is by now."""
+    scenario = finding.scenario
+    if scenario is None:
+        return str(finding.signature)
+    length = len(scenario.before + scenario.during + scenario.after)
+    return f"({counted(length, 'operation')}) {finding.signature}"
