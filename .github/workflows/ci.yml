@@ -1,4 +1,5 @@
 # Runs each default part of .ci/run as a job, on the oldest and the newest Python that we support.
+# Two jobs share the conformance suite. More would spend most of their time on their set-up.
 name: CI
 
 on:
@@ -17,7 +18,7 @@ jobs:
       fail-fast: false
       matrix:
         python: ["3.11", "3.15"]
-        part: [ordinary, tests, models, suite]
+        part: [ordinary, tests, models, suite=1/2, suite=2/2]
     # The script expects root on Debian. It needs privileges because some tests mount file systems.
     container:
       image: python:${{ matrix.python }}-bookworm
