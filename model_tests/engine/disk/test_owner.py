@@ -123,6 +123,18 @@ def test_a_store_that_root_has_created_for_a_group_serves_a_member(home):
     assert adopt(store, SERVICE) == ["own"]
 
 
+def test_a_link_names_the_owner_of_a_directory_that_root_shares(home):
+    store, volume = home / "store", home / "volume"
+    assert adopt(store, ROOT) == []
+    share_with_group(store)
+    volume.mkdir(0o755)
+    os.chown(volume, SERVICE, -1)
+    move_and_link(store, volume / "dead", SERVICE)
+
+    add(store, ROOT, "added")
+    assert adopt(store, SERVICE) == ["added"]
+
+
 @pytest.mark.parametrize("user", [ROOT, SERVICE])
 def test_the_only_user_of_a_store_keeps_its_logs(home, user):
     """The dead-letter file lies on a mount that shows another owner for every file."""
