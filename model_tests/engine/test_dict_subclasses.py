@@ -28,7 +28,22 @@ class MultiDict(dict[str, object]):
         return [(key, values[-1]) for key, values in super().items()]
 
 
-EACH_CLASS = pytest.mark.parametrize("subclass", [Attributes, Properties, MultiDict])
+class Proxy:
+    """It passes for the dictionary in it, as Django's `SimpleLazyObject` does."""
+
+    __class__ = property(lambda self: dict)  # type: ignore[assignment]
+
+    def __init__(self, fields):
+        self.fields = fields
+
+    def __getattr__(self, name):
+        return getattr(self.fields, name)
+
+    def __iter__(self):
+        return iter(self.fields)
+
+
+EACH_CLASS = pytest.mark.parametrize("subclass", [Attributes, Properties, MultiDict, Proxy])
 
 
 @EACH_CLASS

@@ -6,6 +6,8 @@ value that a caller further down cannot read.
 
 from __future__ import annotations
 
+from typing import Any
+
 NESTING_MAX = 128
 """A value has at most this many levels of lists and dictionaries."""
 
@@ -16,6 +18,13 @@ TOO_DEEP = (
 CONTAINERS = (list, tuple, dict)
 
 
+def plain_dict(value: dict[Any, Any]) -> dict[Any, Any]:
+    """Copy a dictionary of any class, even if a key that is also an attribute hides `items`."""
+    if type(value) is dict:
+        return value.copy()
+    return dict(value.items() if callable(value.items) else dict.items(value))
+
+
 def check_nesting(value: object, outer: tuple[int, ...] = ()) -> None:
     """Raise ValueError if a value is nested too deeply. `outer` has the ids of those around it."""
     if not isinstance(value, CONTAINERS):
@@ -23,8 +32,7 @@ def check_nesting(value: object, outer: tuple[int, ...] = ()) -> None:
     if len(outer) == NESTING_MAX or id(value) in outer:
         raise ValueError(TOO_DEEP)
 
-    # The keys of a subclass may also be its attributes, and so hide the method `values`.
-    parts = dict.values(value) if isinstance(value, dict) else value
+    parts = plain_dict(value).values() if isinstance(value, dict) else value
     for part in parts:
         if isinstance(part, CONTAINERS):
             check_nesting(part, (*outer, id(value)))
