@@ -23,6 +23,7 @@ class Mailer:
     def __del__(self, write=os.write):
         try:
             self.queue.close()
+            self.backend.close()  # It may be repeated.
             write(1, b"closed")
         except OSError as error:
             write(1, str(error).encode())

@@ -425,12 +425,11 @@ class Sql:
         Raises:
             SqlError: The claims may not have ended. They then end when they are stale.
         """
-        if sys.is_finalizing():  # Python has stopped its daemon threads, which keep their locks.
-            self._pool.forget_stopped_threads()
-            self._caller().lock = self._threads.lock()
-
         try:
             with suppress(ClosedError):
+                if sys.is_finalizing():  # Python has stopped its daemon threads with their locks.
+                    self._pool.forget_stopped_threads()
+                    self._caller().lock = self._threads.lock()
                 self.set_running(False)
         finally:
             self._pool.close()
