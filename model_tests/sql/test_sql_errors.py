@@ -46,7 +46,7 @@ def test_a_panic_of_postgres_may_follow_a_commit(severity, is_lost):
     [
         (1036, "again", "read-only"),
         (1130, "lost", "from this host"),
-        (1153, "refused", "max_allowed_packet"),
+        (1153, "refused", "max_allowed_packet and restart"),
         (1180, "lost", "call again"),
         (1862, "lost", "expired"),
     ],

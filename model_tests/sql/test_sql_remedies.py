@@ -64,7 +64,10 @@ def test_a_user_at_a_limit(own_server):
     theirs, database = as_new_user(url)
     do(url, f"GRANT ALL ON {database}.* TO app WITH MAX_UPDATES_PER_HOUR 1")
 
+    def lift():
+        do(url, "ALTER USER app WITH MAX_UPDATES_PER_HOUR 0")
+        do(url, "FLUSH PRIVILEGES")
+
     with Sql(theirs) as backend:
         backend.remove_dead_tasks(["none"])
-        lift = "ALTER USER app WITH MAX_UPDATES_PER_HOUR 0"
-        fails_until(backend, "raise that limit", lambda: do(url, lift))
+        fails_until(backend, "raise that limit and run FLUSH PRIVILEGES", lift)
