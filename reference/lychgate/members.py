@@ -32,21 +32,23 @@ def supports(holder: object, protocol: Callable[..., P]) -> TypeGuard[P]:
 def goes_past(holder: object, shortcut: str, *methods: str) -> bool:
     """Tell whether a call of `shortcut`, in place of these methods, may miss a replacement of one.
 
-    A wrapper or a subclass that has replaced one of the methods expects our calls there, unless it
-    has replaced the shortcut too.
+    A wrapper or a subclass that has replaced one of the methods expects our calls there. The answer
+    is False only if a class defines the shortcut, and no replacement stands in front of that class.
     """
+    # A wrapper may hand the shortcut on to another object. It must then hand on the methods too.
     owner = _owner_of(holder, shortcut)
     if owner is not holder and any(_owner_of(holder, name) is not owner for name in methods):
         return True
 
-    if _defines_any(owner, *methods):  # The program has patched the object itself.
+    # Python looks for a method in the object itself, and then in its classes, in this order.
+    if _defines_any(owner, *methods):
         return True
     for cls in type(owner).__mro__:
         if _defines_any(cls, shortcut):
             return False
         if _defines_any(cls, *methods):
-            break
-    return True
+            return True
+    return True  # The shortcut is a function that `__getattr__` or a patch has made.
 
 
 def _owner_of(holder: object, method: str) -> object:

@@ -34,6 +34,7 @@ from lychgate import (
     Undecodable,
 )
 from lychgate.log import escaped, queue_log
+from lychgate.members import has_member, supports
 from lychgate.queue.backend_store import NO_WORKER
 from lychgate_conformance.prose import counted
 from lychgate_tools.operate.directory import is_database, require_directory
@@ -281,11 +282,14 @@ def _load_codec(spec: str) -> Codec:
         hint = "run the command where your program can import it, or set PYTHONPATH"
         raise UserError(f"cannot load {module}: {reason}; {hint}", ExitCode.USAGE) from error
 
-    candidates = [members.get(name)] if name else list(members.values())
-    codecs = [candidate for candidate in candidates if _is_codec(candidate)]
-    if name and not codecs:
-        hint = "name an object that has `name`, `dumps` and `loads`"
-        raise UserError(f"{spec} is not a codec; {hint}", ExitCode.USAGE)
+    if name:
+        named: object = members.get(name)
+        if isinstance(named, type) or not has_member(named, "name") or not supports(named, Codec):
+            hint = "name an object that has `name`, `dumps` and `loads`"
+            raise UserError(f"{spec} is not a codec; {hint}", ExitCode.USAGE)
+        return named
+
+    codecs = [member for member in members.values() if _is_codec(member)]
     if any(codec is not codecs[0] for codec in codecs):
         hint = f"name one of them with --app {module}:CODEC"
         raise UserError(f"{module} has several codecs; {hint}", ExitCode.USAGE)
