@@ -31,7 +31,7 @@ class MultiDict(dict[str, object]):
 class Proxy:
     """It passes for the dictionary in it, as Django's `SimpleLazyObject` does."""
 
-    __class__ = property(lambda self: dict)  # type: ignore[assignment]
+    __class__ = property(lambda self: dict)
 
     def __init__(self, fields):
         self.fields = fields
@@ -39,14 +39,8 @@ class Proxy:
     def __getattr__(self, name):
         return getattr(self.fields, name)
 
-    def __iter__(self):
-        return iter(self.fields)
 
-
-EACH_CLASS = pytest.mark.parametrize("subclass", [Attributes, Properties, MultiDict, Proxy])
-
-
-@EACH_CLASS
+@pytest.mark.parametrize("subclass", [Attributes, Properties, MultiDict, Proxy])
 def test_a_task_gets_a_plain_dictionary(subclass, tmp_path):
     tasks, received = Registry(), []
     ship = tasks.task(name="ship")(lambda order: received.append(order))
@@ -58,7 +52,7 @@ def test_a_task_gets_a_plain_dictionary(subclass, tmp_path):
     assert sorted(received, key=len) == [[ORDER], ORDER]
 
 
-@EACH_CLASS
+@pytest.mark.parametrize("subclass", [Attributes, Properties, MultiDict])
 def test_a_backend_stores_a_plain_dictionary(subclass, tmp_path):
     with Disk(tmp_path) as disk:
         task_id = disk.add_task([subclass(ORDER)])

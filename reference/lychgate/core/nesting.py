@@ -18,11 +18,11 @@ TOO_DEEP = (
 CONTAINERS = (list, tuple, dict)
 
 
-def plain_dict(value: dict[Any, Any]) -> dict[Any, Any]:
-    """Copy a dictionary of any class, even if a key that is also an attribute hides `items`."""
-    if type(value) is dict:
-        return value.copy()
-    return dict(value.items() if callable(value.items) else dict.items(value))
+def with_methods(value: dict[Any, Any]) -> dict[Any, Any]:
+    """Return a dictionary, or a plain copy if its keys are attributes that hide its methods."""
+    if callable(value.items) and callable(value.values):
+        return value
+    return dict(dict.items(value))
 
 
 def check_nesting(value: object, outer: tuple[int, ...] = ()) -> None:
@@ -32,7 +32,7 @@ def check_nesting(value: object, outer: tuple[int, ...] = ()) -> None:
     if len(outer) == NESTING_MAX or id(value) in outer:
         raise ValueError(TOO_DEEP)
 
-    parts = plain_dict(value).values() if isinstance(value, dict) else value
+    parts = with_methods(value).values() if isinstance(value, dict) else value
     for part in parts:
         if isinstance(part, CONTAINERS):
             check_nesting(part, (*outer, id(value)))
