@@ -526,3 +526,16 @@ def test_a_lazy_result_that_offers_await_may_fail_to_load(
 
     assert dead_tasks(decorate(Lazy), is_async) == []
     assert not (loads and decorate is async_decorator), "it was loaded on the event loop"
+
+
+@EACH_QUEUE
+def test_a_general_proxy_of_plain_data_is_not_awaited(is_async):
+    """A decorator has run the coroutine, and a failed await would repeat the task."""
+
+    class GeneralProxy:
+        __class__ = property(lambda self: dict)
+
+        def __await__(self):
+            raise TypeError("a dictionary cannot be awaited")
+
+    assert dead_tasks(wraps(coroutine)(lambda: GeneralProxy()), is_async) == []
