@@ -3,6 +3,7 @@
 import json
 import threading
 from contextlib import closing
+from unittest.mock import Mock
 
 import pytest
 
@@ -193,6 +194,12 @@ def test_a_method_of_sql_that_the_queue_would_not_call_is_refused(base, method, 
         for given in (backend, Forwarding(backend)):
             with pytest.raises(ConfigError, match=f"would never call {method} of"):
                 queue_class(given)
+
+
+@pytest.mark.parametrize("wrap", [Timing, lambda inner: Mock(wraps=inner)])
+def test_a_wrapper_around_every_method_of_sql_is_refused(wrap, url):
+    with Sql(url) as backend, pytest.raises(ConfigError, match="would never call add_task"):
+        Queue(wrap(backend))
 
 
 def test_a_spy_on_a_method_that_memory_does_not_use_is_refused():

@@ -107,15 +107,6 @@ class Sql:
         "fork_safe": True,
     }
 
-    unused_by_queues: ClassVar[tuple[str, ...]] = (
-        *("add_task", "remove_task", "pending_tasks", "add_dead_task", "remove_dead_tasks"),
-        *("tick", "sync", "depth"),
-    )
-    """A queue calls the result of `as_store` in place of these methods.
-
-    :meta private:
-    """
-
     def __init__(
         self,
         url: str,
@@ -173,6 +164,14 @@ class Sql:
         :meta private:
         """
         return SqlStore(self._pool, self._options, self.codec, clock, self._stats)
+
+    def unused_by_queues(self) -> list[str]:
+        """Return the methods in whose place a queue calls the result of `as_store`.
+
+        :meta private:
+        """
+        changes = ["add_task", "remove_task", "add_dead_task", "remove_dead_tasks"]
+        return [*changes, "pending_tasks", "tick", "sync", "depth"]
 
     def add_task(
         self, task: object, publish_at: float | None = None, task_id: str | None = None
