@@ -3,6 +3,8 @@
 import errno
 import os
 import pickle
+import subprocess
+import sys
 import tempfile
 from contextlib import contextmanager
 from pathlib import Path
@@ -95,6 +97,23 @@ def test_root_is_refused_if_it_cannot_give_its_log_away(home, fchown, monkeypatc
         assert disk.depth().waiting == 1
 
     assert adopt(store, SERVICE) == ["own"]
+
+
+@pytest.mark.parametrize(
+    ("mode", "capability", "is_refused"),
+    [(0o700, "-fowner", False), (0o1770, "+fowner", False), (0o1770, "-fowner", True)],
+)
+def test_root_gives_away_only_a_log_that_it_can_delete(home, mode, capability, is_refused):
+    store = home / "store"
+    add(store, SERVICE, "own")
+    store.chmod(mode)
+
+    program = f"import lychgate; lychgate.Disk({str(store)!r}).add_task(1, task_id='added')"
+    command = ["setpriv", f"--bounding-set={capability}", "--inh-caps=-all", sys.executable, "-c"]
+    ended = subprocess.run([*command, program], capture_output=True, text=True)
+
+    assert (f"run as user {SERVICE}" in ended.stderr) == is_refused
+    assert adopt(store, SERVICE) == (["own"] if is_refused else ["added", "own"])
 
 
 def test_a_third_user_is_refused_until_the_store_is_given_to_that_user(home):
