@@ -133,7 +133,7 @@ StaysAdmitted == Admits(items)
 \* An empty queue refuses a payload only if no segment holds it with the longest reason.
 TakesWhatFits ==
   SegMax > 1 /\ items = << >> =>
-    \A p \in Payloads : Admits(<<Item(p)>>) <=> ItemBytes + p + ReasonMax <= SegBytes
+    \A p \in Payloads : Admits(Append(items, Item(p))) <=> ItemBytes + p + ReasonMax <= SegBytes
 
 \* Neither the current generation nor the one that a compaction writes exceeds the limit.
 DiskBound == InLimit(log) /\ InLimit(Pack(Empty, Sizes(items)))
