@@ -86,6 +86,8 @@ def select(args: argparse.Namespace) -> Selection:
         return _with_config(words, args)
     spec, spec_options = _spec(args)
     paths = [word for word in words if _is_path(word, spec, spec_options)]
+    if spec and spec_options and paths and paths == words:
+        _check_inside(paths, spec, spec_options[0])
 
     # A full run needs the coverage, so without it a directory is only a list of models.
     is_one_directory = len(args.models) == len(paths) == 1 and os.path.isdir(paths[0])
@@ -97,6 +99,15 @@ def select(args: argparse.Namespace) -> Selection:
     if paths:
         return _by_path(words, paths, spec)
     return _by_name(words, spec or _fallback(), spec_options, args)
+
+
+def _check_inside(paths: Sequence[str], spec: Spec, option: str) -> None:
+    """Raise `UserError` if the paths would take the place of the specification of an option."""
+    if not any(Path(path).resolve().is_relative_to(spec.root.resolve()) for path in paths):
+        message = (
+            f"{option} would have no effect beside {paths[0]}. Check each with its own command"
+        )
+        raise UserError(message, ExitCode.USAGE)
 
 
 def _fallback() -> Spec:
