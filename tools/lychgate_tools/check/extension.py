@@ -19,8 +19,8 @@ def is_safe(task: TlcTask, tree: Parsed) -> bool:
     """Return False if the constants of the configuration may name something that is LOCAL."""
     local = set(re.findall(r"\bLOCAL\s+(\w+)", without_comments(task.modules[task.root])))
     if "INSTANCE" in local:  # We do not tell which instance a definition has come from.
-        names = {definition.name for definition in tree.definitions.values()}
-        local |= {name for name in names if tree.named(name) is None}
+        definitions = tree.definitions.values()
+        local |= {each.name for each in definitions if each.place.module not in tree.visible}
 
     constants = " ".join(cfg.parse(task.config).names("CONSTANTS"))
     return local.isdisjoint(re.findall(r"\w+", constants))

@@ -104,9 +104,7 @@ def select(args: argparse.Namespace) -> Selection:
 def _check_inside(paths: Sequence[str], spec: Spec, option: str) -> None:
     """Raise `UserError` if the paths would take the place of the specification of an option."""
     if not any(Path(path).resolve().is_relative_to(spec.root.resolve()) for path in paths):
-        message = (
-            f"{option} would have no effect beside {paths[0]}. Check each with its own command"
-        )
+        message = f"{option} would have no effect beside {paths[0]}. Check each by itself"
         raise UserError(message, ExitCode.USAGE)
 
 
