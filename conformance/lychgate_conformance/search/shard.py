@@ -19,7 +19,7 @@ from dataclasses import replace
 from lychgate_conformance.errors import UsageError
 from lychgate_conformance.execution.target import BackendUnderTest
 from lychgate_conformance.search.finding import Kind
-from lychgate_conformance.search.growth import GROWTH, without_call_number
+from lychgate_conformance.search.growth import GROWTH, number_of_ending, without_call_number
 from lychgate_conformance.search.options import Options
 from lychgate_conformance.search.plan import GrowthSearch, Sweep, has_middle_part, sweeps
 from lychgate_conformance.search.sweep_result import SweepResult
@@ -50,8 +50,9 @@ class Shard:
         if self._count == 1 or isinstance(sweep, GrowthSearch):
             return True
 
-        # A store may compact at another call on another machine, so only the workload counts.
-        place = self._places[without_call_number(sweep.name)] + list(Kind).index(sweep.kind)
+        # A store may compact at another call on another machine, so that number does not count.
+        place = self._places[without_call_number(sweep.name)]
+        place += list(Kind).index(sweep.kind) + number_of_ending(sweep.name)
         return place % self._count == self._number - 1
 
     def borrow(self, results: Collection[SweepResult]) -> list[Sweep]:

@@ -54,14 +54,16 @@ def test_each_sweep_belongs_to_one_part_whatever_kinds_are_selected(store: str) 
 
 
 def test_a_compaction_stays_in_its_part_if_it_comes_at_another_call() -> None:
-    names = [f"growth-tasks-{call}{ending}" for call in range(10, 20) for ending in ("", "-beside")]
     with opened(Target("minimal")) as backend:
-        shards = [Shard(backend, Options(shard=(number, 3))) for number in (1, 2, 3)]
+        shards = [Shard(backend, Options(shard=(number, 4))) for number in (1, 2, 3, 4)]
 
-    owned = [
-        sum(shard.owns(RecoverySweep(Kind.KILL, name, 1)) for name in names) for shard in shards
-    ]
-    assert sorted(owned) == [0, 0, len(names)]
+    def owners(ending: str) -> set[Shard]:
+        names = [f"growth-tasks-{call}{ending}" for call in range(10, 20)]
+        variants = [RecoverySweep(Kind.ERROR, name, growth_cost=1) for name in names]
+        return {shard for shard in shards if any(map(shard.owns, variants))}
+
+    assert len(owners("")) == len(owners("-further")) == 1
+    assert owners("") != owners("-further")  # Together, they would slow one part down too much.
 
 
 @needs_injector
