@@ -207,22 +207,6 @@ def test_coverage_adds_up_the_parts_of_an_action_in_the_last_table() -> None:
     assert dict(found) == {("Lock", "Try"): 8, ("Lock", "Kill"): 0}
 
 
-def test_the_steps_that_our_module_prints_count_once_for_each_place() -> None:
-    def row(action: str, line: int, steps: int) -> str:
-        return rf'"<<\"lychgate steps\", \"{action}\", \"Lock\", {line}, 1, {line}, 6, {steps}>>"'
-
-    rows = [row("Try", 3, 2), row("Try", 3, 2), row("Try", 4, 6), row("I!Kill", 5, 0)]
-    rows += [row("FALSE", 6, 0), row("Busy", 7, -1)]
-    got = verdict(STARTING + "\n".join(rows) + "\n" + COMPLETED + STATS)
-    assert got.printed == ()
-    assert dict(got.coverage) == {
-        ("Lock", "Try"): 8,
-        ("Lock", "I!Kill"): 0,
-        ("Lock", "line 6, col 1 to line 6, col 6 of module Lock"): 0,
-        ("Lock", "Busy"): 1,
-    }
-
-
 def test_progress_is_reported_while_it_runs() -> None:
     seen: list[int] = []
     output = Output(on_progress=seen.append)

@@ -1,8 +1,8 @@
 """Tells whether a generated module can take the place of a model's own.
 
-`conditions` and `step_counts` each give TLC a module that extends the model's. Such a module does
-not see LOCAL definitions, and TLC silently ignores a value that the configuration gives to a name
-which it cannot see. It would then check another model.
+`conditions` gives TLC a module that extends the model's. Such a module does not see LOCAL
+definitions, and TLC silently ignores a value that the configuration gives to a name which it cannot
+see. It would then check another model.
 """
 
 from __future__ import annotations
