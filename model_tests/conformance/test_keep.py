@@ -92,7 +92,8 @@ def test_a_known_failure_gets_no_folder(tmp_path: Path) -> None:
 def test_the_history_hides_a_password_even_in_a_result(tmp_path: Path) -> None:
     class Leaks(Folder):
         def pending_tasks(self) -> list[Any]:
-            return [("a", {"from": ["db://me:hunter2@host"]}, None)] * len(super().pending_tasks())
+            task = {"from": ["db://me:hunter2@host"], "db://you:hunter2@host": 1}
+            return [("a", task, None)] * len(super().pending_tasks())
 
     _, folder = kept(Target(Leaks), Options(["calls"], "task:b"), tmp_path)
     assert "db://me:***@host" in (folder / "history.jsonl").read_text()
@@ -106,13 +107,13 @@ def test_the_last_words_of_a_worker_that_dies_are_kept(tmp_path: Path) -> None:
 
 @needs_strace
 def test_after_a_power_cut_the_files_are_those_before_the_recovery(tmp_path: Path) -> None:
-    class Tidies(ForgetsTheDirectory):
+    class SaysHello(ForgetsTheDirectory):
         def __init__(self, path: str, prefix: str, fsync_frequency: float) -> None:
             super().__init__(path, prefix, fsync_frequency)
             print("opened")
 
     options = Options(["power-cut"], "open | task:a |", fail_fast=True)
-    finding, folder = kept(Target(Tidies), options, tmp_path)
+    finding, folder = kept(Target(SaysHello), options, tmp_path)
     assert finding.fix is not None
 
     # The run has left the task's file, and the recovery adds another.
@@ -203,3 +204,8 @@ def test_pytest_keeps_a_finding_or_names_its_own_option(tmp_path: Path) -> None:
     done = run_pytest(tmp_path, *words, "--lychgate-keep=kept")
     assert "kept/files-names-wrong-result-1" in done.stdout
     assert (tmp_path / "kept/files-names-wrong-result-1/files/store/history").is_file()
+
+
+def test_a_directory_without_a_name_is_refused() -> None:
+    with pytest.raises(UsageError, match="needs a name"):
+        run(Target(Folder), Options(["calls"], "task:a", keep=""))

@@ -56,21 +56,21 @@ def _message(run: Run, call: Call, focus: Focus, secrets: Sequence[str]) -> str:
         "ended": call.ended if call.reply else None,
         "faults": faults,
         "is_wrong": focus.is_wrong(call),
-        "request": call.request,
+        "request": _hidden(call.request, secrets),
         "reply": _hidden(call.reply, secrets),
     }
     return json.dumps(message)
 
 
 def _hidden(value: Json, secrets: Sequence[str]) -> Json:
-    """Return a reply without passwords. A report shows too little of a result to have any."""
+    """Return a value without passwords. A report shows too little of a result to have any."""
     match value:
         case str():
             return without_passwords(value, secrets)
         case list():
             return [_hidden(each, secrets) for each in value]
         case dict():
-            return {name: _hidden(each, secrets) for name, each in value.items()}
+            return {_hidden(name, secrets): _hidden(each, secrets) for name, each in value.items()}
     return value
 
 
