@@ -28,18 +28,21 @@ REPLAYING = "replaying"
 def diagnose_all(
     backend: BackendUnderTest, findings: list[Finding], options: Options, on_progress: OnProgress
 ) -> None:
-    """Replace each finding with its diagnosis. One whose diagnosis fails stays as it was."""
+    """Replace each finding with its diagnosis. One whose diagnosis fails keeps its last state."""
     has_limit = options.time_limit_s is not None
     deadline = time.monotonic() + budget.DIAGNOSIS_S if has_limit else math.inf
 
+    # The findings that still wait get their share of the time, so that they get their fixes. The
+    # shortest go first, and so leave to the long ones what they do not need.
+    order = sorted(range(len(findings)), key=lambda index: _length(findings[index]))
+
     def work(index: int, on_attempt: OnFinding) -> Finding:
-        # The findings that still wait get their share of the time, so that they get their fixes.
-        turns_left = math.ceil((len(findings) - index) / options.jobs)
+        turns_left = math.ceil((len(order) - order.index(index)) / options.jobs)
         shrink_s = min(budget.SHRINK_S, (deadline - time.monotonic()) / turns_left)
         backend.deadline = Deadline(deadline)
         return diagnose(backend, findings[index], options, shrink_s, on_attempt)
 
-    _replace_each(backend, findings, work, options.jobs, SHRINKING, on_progress)
+    _replace_each(backend, findings, order, work, options.jobs, SHRINKING, on_progress)
 
 
 def replay_all(
@@ -51,12 +54,14 @@ def replay_all(
         backend.deadline = Deadline()
         return replay(backend, findings[index], options)
 
-    _replace_each(backend, findings, work, options.jobs, REPLAYING, on_progress)
+    order = list(range(len(findings)))
+    _replace_each(backend, findings, order, work, options.jobs, REPLAYING, on_progress)
 
 
 def _replace_each(
     backend: BackendUnderTest,
     findings: list[Finding],
+    order: list[int],
     work: Callable[[int, OnFinding], Finding],
     jobs: int,
     activity: str,
@@ -67,7 +72,7 @@ def _replace_each(
     total = len(findings)
     on_progress(done, total, f"{activity} the findings", 0.0)
 
-    outcomes = in_processes(work, list(range(total)), jobs, backend.end_workers)
+    outcomes = in_processes(work, list(order), jobs, backend.end_workers)
     with closing(outcomes):
         for index, result, is_final in outcomes:
             if isinstance(result, ForeignTasks):
@@ -80,8 +85,12 @@ def _replace_each(
 
 def _subject(finding: Finding) -> str:
     """Name a finding, and say how long its scenario is by now."""
-    scenario = finding.scenario
-    if scenario is None:
+    if finding.scenario is None:
         return str(finding.signature)
-    length = len(scenario.before + scenario.during + scenario.after)
-    return f"({counted(length, 'operation')}) {finding.signature}"
+    return f"({counted(_length(finding), 'operation')}) {finding.signature}"
+
+
+def _length(finding: Finding) -> int:
+    """Return the number of operations in a finding's scenario, or 0 if it has none."""
+    scenario = finding.scenario
+    return 0 if scenario is None else len(scenario.before + scenario.during + scenario.after)
