@@ -67,7 +67,7 @@ def test_a_compaction_stays_in_its_part_if_it_comes_at_another_call() -> None:
 
 
 @needs_injector
-def test_the_parts_make_every_run_of_the_whole_and_few_twice() -> None:
+def test_the_parts_make_every_run_of_the_whole_and_none_twice() -> None:
     options = Options(["calls", "kill"], "only-add-task,remove-task")
     whole = passed_runs(run(Target(Folder), options))
     first, second = map(passed_runs, parts_of(Folder, options, 2))
