@@ -1,9 +1,9 @@
 """The part of a run that one machine makes. The parts never talk to each other.
 
 Each part lists the same scenarios, and deals them out like cards. Each kind of test begins one part
-further on, so that the slow sweeps of one scenario go to different parts. The deal depends on
-nothing that a run finds out, so the parts together make every sweep. Each part searches for
-compactions itself, because that search adds to the plan.
+further on, so that the slow sweeps of one scenario go to different parts. The deal depends only
+on the names of the sweeps. Each part searches for compactions itself, because that search adds to
+the plan. So the parts together make every sweep, if those searches choose the same workloads.
 
 A part's own sweeps may leave a kind without a verdict, as when none of them has a system call to
 interrupt. It then *borrows* sweeps of other parts, one after the other, until a run has settled
