@@ -22,6 +22,7 @@ from model_tests.conformance.inner_pytest import run_pytest
 from model_tests.conformance.job_table import ListsTwice
 from model_tests.conformance.small_stores import Dies, Folder, ForgetsTheDirectory, KeepsRemoved
 from model_tests.harness.needs import needs_injector, needs_strace
+from model_tests.harness.programs import main
 
 REMOVAL = Options(["calls"], "task:a done:a")
 
@@ -206,6 +207,6 @@ def test_pytest_keeps_a_finding_or_names_its_own_option(tmp_path: Path) -> None:
     assert (tmp_path / "kept/files-names-wrong-result-1/files/store/history").is_file()
 
 
-def test_a_directory_without_a_name_is_refused() -> None:
-    with pytest.raises(UsageError, match="needs a name"):
-        run(Target(Folder), Options(["calls"], "task:a", keep=""))
+def test_a_directory_without_a_name_is_refused(capsys) -> None:
+    assert main(["conform", "minimal", "--scenario", "task:a", "--keep", ""]) == 4
+    assert "has no name" in capsys.readouterr().err

@@ -20,6 +20,13 @@ from lychgate_conformance.search.finding import Finding, Kept, Transcript
 _NAME_LENGTH_MAX = 80
 
 
+def parse_keep(text: str | None) -> Path | None:
+    """Return the directory that `--keep` names, if any. Raise UsageError for an empty name."""
+    if text == "":  # An unset variable would put secrets into the current directory.
+        raise UsageError("the directory for the findings has no name; give one, such as findings")
+    return None if text is None else Path(text)
+
+
 def prepare(directory: Path) -> None:
     """Create the directory of the folders. Raise UsageError now, so that no run is wasted."""
     try:
