@@ -21,12 +21,9 @@ class Mailer:
         self.queue = Queue(self.backend)
 
     def __del__(self, write=os.write):
-        try:
-            self.queue.close()
-            self.backend.close()  # It may be repeated.
-            write(1, b"closed")
-        except OSError as error:
-            write(1, str(error).encode())
+        self.queue.close()
+        self.backend.close()  # It may be repeated.
+        write(1, b"closed")
 
 mailer = Mailer(sys.argv[1])
 """
@@ -44,6 +41,10 @@ has_begun = threading.Event()
 def stay():
     has_begun.set()
     time.sleep(3600)
+
+def stay_once(*_):
+    del backend._fs.append
+    stay()
 
 def hold(lock):
     with lock:
@@ -72,17 +73,14 @@ def output_of(statement, place, tmp_path):
         "hold(process._state)",
         "hold(process.store._ticker._state)",
         "hold(lychgate.disk.os_fs._no_fork)",
+        "backend._stores().tasks.writers.alone(stay)",
+        "(setattr(backend._fs, 'append', stay_once), queue.enqueue(stay))",
     ],
 )
 def test_a_queue_on_disk_closes(statement, tmp_path):
     assert output_of(statement, tmp_path / "store", tmp_path) == "closed"
     with Disk(tmp_path / "store") as disk:
         assert disk.pending_tasks()
-
-
-def test_a_disk_says_that_it_cannot_finish_the_call_of_a_stopped_thread(tmp_path):
-    in_a_call = "backend._stores().tasks.writers.alone(stay)"
-    assert "close the store before Python exits" in output_of(in_a_call, tmp_path, tmp_path)
 
 
 @pytest.mark.parametrize(

@@ -119,10 +119,9 @@ class GroupCommit(Generic[T]):
 
     def _in_turn(self, function: Callable[[], R]) -> R:
         """Call a function under the lock `_turn`, for which we wait at most `_wait_seconds`."""
-        if sys.is_finalizing() and len(self._callers) > 1:  # The other one will never go on.
-            cause = OSError(errno.EDEADLK, "Python has stopped a daemon thread in its call")
-            remedy = "close the store before Python exits, as in a function for atexit"
-            raise StorageError("using the store", cause, "", definite=False, remedy=remedy)
+        # Python may have stopped a daemon thread in its turn. To the store, that is an interrupt.
+        if sys.is_finalizing():
+            return function()
 
         try:
             if not self._turn.acquire(timeout=self._wait_seconds):
