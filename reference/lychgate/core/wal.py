@@ -19,8 +19,8 @@ from __future__ import annotations
 import re
 from collections.abc import Collection
 from contextlib import suppress
+from datetime import UTC, datetime
 from itertools import islice
-from time import gmtime, strftime  # The strftime of datetime fails while Python exits.
 from typing import NamedTuple
 
 from lychgate.core.fs import Fs, OpenMode, closing, write_all
@@ -177,7 +177,8 @@ class Wal:
     def _create(self) -> LogFile:
         """Create and lock a file with a new name, which becomes our newest file."""
         while True:
-            date = strftime("%Y%m%d", gmtime(self._fs.now()))
+            today = datetime.fromtimestamp(self._fs.now(), UTC).date()
+            date = today.isoformat().replace("-", "")  # `strftime` fails while Python exits.
             name = f"{self._prefix}-{date}-{self._fs.pid()}-{self._fs.random(8).hex()}"
             path = f"{self._directory}/{name}"
             fd = self._fs.open(path, OpenMode.CREATE_NEW)  # Create
