@@ -227,7 +227,7 @@ class SeemsEmpty(Fifo):
     ],
 )
 def test_a_queue_may_refuse_calls_after_an_error_but_not_go_wrong(store, effects):
-    report = run(Target(store), Options(["error"], "go-on-in-order", shrinks=False))
+    report = run(Target(store), Options(["error"], "only-add-task,only-remove-task", shrinks=False))
     found = {title.effect for finding in report.findings for title in finding.signatures}
     assert (found, report.exit_code) == (effects, 1 if effects else 0), as_text(report)
 

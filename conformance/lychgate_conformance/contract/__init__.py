@@ -13,6 +13,7 @@ Scenarios say what to do, a client makes the requests, and a model judges their 
     file_scenarios      the scenarios that all those sorts get for one rule each
     workloads           the endless calls with which they grow until they compact
     swarm               random histories, each with its own mix of the actions in `swarm_histories`
+    continuation        the calls with which a worker goes on after a kill or an error
     scenario            the language in which a test is one line of text
     linearizability     the check of a history, and what it needs from a model
     variants, values    the arguments that a scenario leaves open, or only names

@@ -10,7 +10,6 @@ from lychgate_conformance.contract.capabilities import Capabilities
 from lychgate_conformance.contract.scenario import (
     CHILD,
     Scenarios,
-    TargetedScenario,
     parse_operations,
     scenario,
 )
@@ -20,20 +19,13 @@ _LARGE = "task:a*3000 task:b*9000 task:c*3000 task:f*9000 done"
 _NEXT = "done task:d"
 """The push comes last, so that its item must survive even if a crash has left the queue empty."""
 
-_ONLY_PUSH = "task:d"
-"""The alternative to `_NEXT`, whose pop may repair the damage that a push would meet."""
-
 SCENARIOS = {
     name: scenario(text)
     for name, text in {
         "add-task": f"{_USED} | task:e | {_NEXT}",
         "remove-task": f"{_USED} | done | {_NEXT}",
-        "add-task-then-add": f"{_USED} | task:e | {_ONLY_PUSH}",
-        "remove-task-then-add": f"{_USED} | done | {_ONLY_PUSH}",
         "first-use": f"| open task:a | {_NEXT}",
         "adopt": f"{_LARGE} exit | open | {_NEXT}",
-        "first-use-then-add": f"| open task:a | {_ONLY_PUSH}",
-        "adopt-then-add": f"{_LARGE} exit | open | {_ONLY_PUSH}",
         "only-add-task": "task:a | task:b |",
         "only-remove-task": "task:a task:b | done |",
         "remove-last": "task:a task:b done | done done | task:d task:e",
@@ -47,24 +39,14 @@ SCENARIOS = {
         "remove-and-restart": f"{_USED} | done | kill done task:d",
     }.items()
 }
-_GOING_ON = {
-    "go-on-after-open": f"{_LARGE} exit | open |",
-    "go-on-after-add": f"{_USED} | task:e*5000 |",
-    "go-on-after-pop": f"{_USED} | done |",
-}
 
 
 def scenarios(capabilities: Capabilities) -> Scenarios:
     usual = task_scenarios.scenarios(capabilities, has_give_up=False)
 
-    targeted = dict(usual.targeted)
-    for name, text in _GOING_ON.items():
-        targeted[name] = TargetedScenario(replace(scenario(text), after=usual.going_on), ("error",))
-
     return replace(
         usual,
         short=SCENARIOS,
-        targeted=targeted,
         swarm=partial(swarm_histories.of_plain_queue, capabilities),
         concurrent={
             "threads": partial(concurrent_scenarios.for_plain_queue, capabilities, [1, 1, 1, 1]),
@@ -77,6 +59,5 @@ def scenarios(capabilities: Capabilities) -> Scenarios:
         # A read comes before the first push and the pop, because each may repair earlier damage.
         # The second push leaves an item even if the crash has emptied the queue.
         recovery=parse_operations("pending task:r pending done task:s pending"),
-        other_recoveries=(parse_operations("done pending"),),
         reopen=parse_operations("close open"),
     )

@@ -57,6 +57,8 @@ def _recheck_arguments(finding: Finding, options: Options) -> list[str]:
     if options.kinds and set(options.kinds) != set(Kind):
         arguments += ["--only", ",".join(options.kinds)]
     arguments += ["--scenario", without_call_number(finding.name)]
+    if finding.scenario.drawn:  # After an edit, the same fault may get another history.
+        arguments += ["--then", " ".join(map(str, finding.scenario.drawn))]
     if options.fail_fast:
         arguments.append("--fail-fast")
     return arguments

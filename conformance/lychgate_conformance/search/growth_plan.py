@@ -17,11 +17,9 @@ from lychgate_conformance.execution.target import BackendUnderTest
 from lychgate_conformance.search import budget
 from lychgate_conformance.search.finding import Kind
 from lychgate_conformance.search.growth import (
-    ALONE,
     BATCHED,
     BESIDE,
     FURTHER,
-    READ,
     REOPENED,
     Growth,
     RareCall,
@@ -48,10 +46,6 @@ def growth_sweeps(backend: BackendUnderTest, growth: Growth, options: Options) -
         else:
             yield ScenarioSweep(kind, rare.name, fitted, rare.call.cost)
 
-        if kind is Kind.KILL and backend.capabilities.is_plain_queue:
-            # The workload's next push may repair the damage that a consumer would meet.
-            only_read = replace(fitted, after=())
-            yield ScenarioSweep(kind, rare.name + READ, only_read, rare.call.cost, is_targeted=True)
         if kind is Kind.ERROR and backend.capabilities.is_queue:
             yield from _going_on(backend, rare)
         if kind is LockSweep.kind and _is_shared_compaction(backend, rare):
@@ -66,8 +60,7 @@ def _going_on(backend: BackendUnderTest, rare: RareCall) -> Iterator[Sweep]:
     """
     scenario = rare.scenario
     going_on = backend.scenarios.going_on
-    few_calls = rare.following(budget.CALLS_OF_GOING_ON)
-    scenarios = {ALONE: replace(scenario, after=(few_calls, *going_on))}
+    scenarios = {}
 
     # What the error has left may spoil the next compaction. That one may also repair it, though.
     if rare.is_compaction and rare.calls_to_next is not None:

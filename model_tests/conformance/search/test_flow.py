@@ -203,9 +203,7 @@ def test_an_idle_producer_goes_on_after_a_compaction(monkeypatch: pytest.MonkeyP
 
 @pytest.mark.slow
 @needs_injector
-@pytest.mark.parametrize(
-    "store", [JobLog, pytest.param(JobTable, marks=pytest.mark.weekly), SegmentQueue]
-)
+@pytest.mark.parametrize("store", [JobLog, pytest.param(JobTable, marks=pytest.mark.weekly)])
 def test_a_correct_queue_goes_on_after_an_error(store: Any) -> None:
     with opened(Target(store)) as backend:
         names = [name for name in backend.scenarios.targeted if name.startswith("go-on-")]
@@ -341,7 +339,7 @@ class AppendsToItsOldFile(RestoredByPop):
 
 @needs_injector
 def test_a_push_meets_what_a_failed_pop_has_left() -> None:
-    options = Options(["error"], "remove-task-then-add", fail_fast=True)
+    options = Options(["error"], "only-remove-task", fail_fast=True)
     assert "error pop lost" in as_text(run(Target(AppendsToItsOldFile), options))
 
 

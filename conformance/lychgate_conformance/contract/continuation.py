@@ -1,0 +1,68 @@
+"""The short history with which a worker goes on after a kill or an error.
+
+The first call after a fault may repair the damage, or trip over it. So the search deals out every
+sort of first call, and leaves only the rest to the seed: the mix of further calls, their sizes, the
+passing of time, and how the process ends.
+"""
+
+from __future__ import annotations
+
+from random import Random
+
+from lychgate_conformance.contract import swarm
+from lychgate_conformance.contract.capabilities import Capabilities
+from lychgate_conformance.contract.flow import Flow
+from lychgate_conformance.contract.scenario import Operation, Operations, parse_operations
+from lychgate_conformance.contract.values import HOUR_MS
+
+FIRST_CALLS_MAX = 4
+_OF_DEAD_TASKS = ("list", "dead:y*{size}", "drop:a")
+_LENGTHS = (0, 0, 1, 2, 4, 8)
+_SIZES = (0, 0, 0, 30, 300, 5000)
+_ENDS = ("", "", "close", "exit")
+"""Without an end, the worker reads and then closes. Either may hide what the files lack."""
+
+
+def first_calls(capabilities: Capabilities, interrupted: Operation) -> tuple[str, ...]:
+    """Return a read, an add, a removal and any claim, on the records of the interrupted call."""
+    if capabilities.profile == "delivery":
+        return "items", "put:y*{size}", "ack", "claim"
+    if interrupted.verb in ("dead", "drop", "list", "find") and not capabilities.is_plain:
+        return _OF_DEAD_TASKS
+    if capabilities.claims:  # A new process holds no task, so it can remove only a dead one.
+        return "list", "task:y*{size}", "done:oldest drop:a", "claim"
+    return "pending", "task:y*{size}", "done:a"
+
+
+def history(capabilities: Capabilities, first_call: str, rng: Random) -> Operations:
+    """Draw the operations of a worker that begins with one of the `first_calls`."""
+    mix = swarm.some(rng, _actions(capabilities))
+    actions = [first_call, *rng.choices(mix, k=rng.choice(_LENGTHS))]
+    if capabilities.uses_path:  # A client keeps nothing that the end of its process could lose.
+        actions.append(rng.choice(_ENDS))
+
+    filled = (operations(capabilities, action, rng.choice(_SIZES)) for action in actions)
+    return tuple(operation for action in filled for operation in action)
+
+
+def operations(capabilities: Capabilities, action: str, size: int = 0) -> Operations:
+    """Return the operations with which this store does what an action says."""
+    text = action.format(size=size)
+    if capabilities.profile == "delivery":
+        return parse_operations(text)
+    return Flow(capabilities).operations(text)
+
+
+def _actions(capabilities: Capabilities) -> list[str]:
+    """Return what may follow the first call."""
+    if capabilities.profile == "delivery":
+        outcomes = ["claim", "claim ack", "claim retry", "claim quarantine"]
+        return ["put:z*{size}", *outcomes, "items", "recover", f"wait*{10 * HOUR_MS} claim"]
+    if capabilities.claims:
+        outcomes = ["claim", "claim done:oldest", "done:newest", "later:oldest"]
+        return ["task:z*{size}", *outcomes, "tick", "wait tick", "wait*2 tick wait tick claim"]
+
+    actions = ["task:z*{size}", "task:x*{size}", "done:b", "done:y", "pending"]
+    if not capabilities.is_plain:
+        actions += [*_OF_DEAD_TASKS, "sync", "tick"]
+    return actions
