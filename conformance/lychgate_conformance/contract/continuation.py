@@ -15,8 +15,8 @@ from lychgate_conformance.contract.flow import Flow
 from lychgate_conformance.contract.scenario import Operation, Operations, parse_operations
 from lychgate_conformance.contract.values import HOUR_MS
 
-FIRST_CALLS_MAX = 4
-_OF_DEAD_TASKS = ("list", "dead:y*{size}", "drop:a")
+_OF_DEAD_TASKS = ("drop:a", "dead:y*{size}", "list")
+_SHARE_WITH_WAIT = 0.3
 _LENGTHS = (0, 0, 1, 2, 4, 8)
 _SIZES = (0, 0, 0, 30, 300, 5000)
 _ENDS = ("", "", "close", "exit")
@@ -24,20 +24,25 @@ _ENDS = ("", "", "close", "exit")
 
 
 def first_calls(capabilities: Capabilities, interrupted: Operation) -> tuple[str, ...]:
-    """Return a read, an add, a removal and any claim, on the records of the interrupted call."""
+    """Return a removal, an add, any claim and a read, on the records of the interrupted call.
+
+    A worker that holds no task skips its removal, so that is tried again after a claim.
+    """
     if capabilities.profile == "delivery":
-        return "items", "put:y*{size}", "ack", "claim"
+        return "ack claim ack", "put:y*{size}", "claim", "items"
     if interrupted.verb in ("dead", "drop", "list", "find") and not capabilities.is_plain:
         return _OF_DEAD_TASKS
-    if capabilities.claims:  # A new process holds no task, so it can remove only a dead one.
-        return "list", "task:y*{size}", "done:oldest drop:a", "claim"
-    return "pending", "task:y*{size}", "done:a"
+    if capabilities.claims:
+        return "done:oldest drop:a claim done:oldest", "task:y*{size}", "claim", "list"
+    return "done:a", "task:y*{size}", "pending"
 
 
 def history(capabilities: Capabilities, first_call: str, rng: Random) -> Operations:
     """Draw the operations of a worker that begins with one of the `first_calls`."""
     mix = swarm.some(rng, _actions(capabilities))
     actions = [first_call, *rng.choices(mix, k=rng.choice(_LENGTHS))]
+    if rng.random() < _SHARE_WITH_WAIT:
+        actions.insert(rng.randint(1, len(actions)), rng.choice(_waits(capabilities)))
     if capabilities.uses_path:  # A client keeps nothing that the end of its process could lose.
         actions.append(rng.choice(_ENDS))
 
@@ -57,12 +62,19 @@ def _actions(capabilities: Capabilities) -> list[str]:
     """Return what may follow the first call."""
     if capabilities.profile == "delivery":
         outcomes = ["claim", "claim ack", "claim retry", "claim quarantine"]
-        return ["put:z*{size}", *outcomes, "items", "recover", f"wait*{10 * HOUR_MS} claim"]
+        return ["put:z*{size}", *outcomes, "items", "recover"]
     if capabilities.claims:
         outcomes = ["claim", "claim done:oldest", "done:newest", "later:oldest"]
-        return ["task:z*{size}", *outcomes, "tick", "wait tick", "wait*2 tick wait tick claim"]
+        return ["task:z*{size}", *outcomes, "tick"]
 
     actions = ["task:z*{size}", "task:x*{size}", "done:b", "done:y", "pending"]
     if not capabilities.is_plain:
         actions += [*_OF_DEAD_TASKS, "sync", "tick"]
     return actions
+
+
+def _waits(capabilities: Capabilities) -> list[str]:
+    """Return the ways in which time may pass. A history has one at most, so nothing expires."""
+    if capabilities.profile == "delivery":
+        return [f"wait*{10 * HOUR_MS} claim"]
+    return ["wait tick", "wait*2 tick wait tick claim"] if capabilities.claims else [""]

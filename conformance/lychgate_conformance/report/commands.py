@@ -35,8 +35,18 @@ def with_commands(finding: Finding, target: Target, options: Options) -> Finding
 
 
 def _repeat_arguments(finding: Finding) -> list[str]:
-    """Select the one run that shows a finding."""
-    return ["--only", finding.kind, "--scenario", _scenario_argument(finding)]
+    """Select the one run that shows a finding by its text, or by its name if that is too long."""
+    text = str(finding.scenario)
+    if finding.scenario is None or len(text) > _SCENARIO_CHARACTERS_MAX:
+        return ["--only", finding.kind, "--scenario", finding.name, *_then_arguments(finding)]
+    return ["--only", finding.kind, "--scenario", text or "open"]  # No text would select them all.
+
+
+def _then_arguments(finding: Finding) -> list[str]:
+    """Name the history that has followed the fault, which another search might not draw."""
+    if finding.scenario is None or not finding.scenario.drawn:
+        return []
+    return ["--then", " ".join(map(str, finding.scenario.drawn))]
 
 
 def _recheck_arguments(finding: Finding, options: Options) -> list[str]:
@@ -56,9 +66,7 @@ def _recheck_arguments(finding: Finding, options: Options) -> list[str]:
     arguments = []
     if options.kinds and set(options.kinds) != set(Kind):
         arguments += ["--only", ",".join(options.kinds)]
-    arguments += ["--scenario", without_call_number(finding.name)]
-    if finding.scenario.drawn:  # After an edit, the same fault may get another history.
-        arguments += ["--then", " ".join(map(str, finding.scenario.drawn))]
+    arguments += ["--scenario", without_call_number(finding.name), *_then_arguments(finding)]
     if options.fail_fast:
         arguments.append("--fail-fast")
     return arguments
@@ -86,11 +94,3 @@ def _command(target: Target, options: Options, selection: list[str]) -> str:
     if target.server:
         arguments += target.server.options(target.secrets)
     return shlex.join(["lychgate", "conform", *arguments, *target.arguments])
-
-
-def _scenario_argument(finding: Finding) -> str:
-    """Return the text of a finding's scenario if it has a short one, and else its name."""
-    text = str(finding.scenario)
-    if finding.scenario is None or len(text) > _SCENARIO_CHARACTERS_MAX:
-        return finding.name
-    return text or "open"  # An empty argument would select all scenarios.

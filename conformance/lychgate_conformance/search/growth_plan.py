@@ -47,13 +47,13 @@ def growth_sweeps(backend: BackendUnderTest, growth: Growth, options: Options) -
             yield ScenarioSweep(kind, rare.name, fitted, rare.call.cost)
 
         if kind is Kind.ERROR and backend.capabilities.is_queue:
-            yield from _going_on(backend, rare)
+            yield from _further_errors(backend, rare)
         if kind is LockSweep.kind and _is_shared_compaction(backend, rare):
             waiters = parse_operations("2/task:w 3/dead:w")
             yield LockSweep(rare.name, replace(fitted, after=()), Contenders(waiters))
 
 
-def _going_on(backend: BackendUnderTest, rare: RareCall) -> Iterator[Sweep]:
+def _further_errors(backend: BackendUnderTest, rare: RareCall) -> Iterator[Sweep]:
     """Yield the sweeps in which a queue's worker goes on alone after an error in a grown store.
 
     The error comes in the rare call, or in the `open` that reads the files which it has left.

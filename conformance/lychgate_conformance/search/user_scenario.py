@@ -3,7 +3,15 @@
 from __future__ import annotations
 
 from lychgate_conformance.adapter.schema import load
-from lychgate_conformance.contract.scenario import FILL, Json, Operation, Scenario, scenario
+from lychgate_conformance.contract.scenario import (
+    FILL,
+    Json,
+    Operation,
+    Operations,
+    Scenario,
+    parse_operations,
+    scenario,
+)
 from lychgate_conformance.errors import UsageError
 from lychgate_conformance.execution.runner import ENDS
 from lychgate_conformance.execution.target import BackendUnderTest
@@ -19,18 +27,29 @@ def checked_scenario(backend: BackendUnderTest, text: str) -> Scenario:
         operations = parsed.before + parsed.during + parsed.after
         for fault in parsed.faults:
             operations += fault.concurrent_operations
-
-        for operation in operations:
-            if operation.verb == FILL:
-                _check_fill(backend, operation)
-            elif operation.verb not in ENDS:
-                _check_operation(backend, operation, parsed.options)
+        _check_operations(backend, operations, parsed.options)
     except ValueError as error:
         # A text with a fault looks like `user:password@host`, which no error may repeat.
         subject = "this" if "@" in text else repr(text)
         what = f"{subject} is neither the name nor the text of a scenario: {error}"
         raise UsageError(f"{what} (`lychgate conform --list` shows the scenarios)") from None
     return parsed
+
+
+def check_then(backend: BackendUnderTest, text: str) -> None:
+    """Raise UsageError unless the text of `--then` has only operations of this store."""
+    try:
+        _check_operations(backend, parse_operations(text), {})
+    except ValueError as error:
+        raise UsageError(f"--then takes operations, such as 'task:b pending': {error}") from None
+
+
+def _check_operations(backend: BackendUnderTest, operations: Operations, options: Json) -> None:
+    for operation in operations:
+        if operation.verb == FILL:
+            _check_fill(backend, operation)
+        elif operation.verb not in ENDS:
+            _check_operation(backend, operation, options)
 
 
 def _check_fill(backend: BackendUnderTest, operation: Operation) -> None:

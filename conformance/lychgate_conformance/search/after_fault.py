@@ -3,15 +3,12 @@
 A scenario of one call gets every first call after each fault. In any other, the faults of each sort
 take the first calls in turn, and each sweep begins elsewhere. The rest of a history depends only on
 the seed and on its own run.
-
-A history may repair the damage that the scenario's own ending is there to meet. So a fault that can
-leave damage also gets a run with that ending alone.
 """
 
 from __future__ import annotations
 
 import itertools
-from collections import Counter, deque
+from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
 from random import Random
@@ -23,12 +20,7 @@ from lychgate_conformance.execution.run import Run
 from lychgate_conformance.execution.runner import ENDS
 from lychgate_conformance.execution.target import BackendUnderTest
 from lychgate_conformance.search.options import Options
-from lychgate_conformance.search.plan import (
-    ScenarioSweep,
-    fit_to_capabilities,
-    fitted_operations,
-    leaves_new_damage,
-)
+from lychgate_conformance.search.plan import ScenarioSweep, fit_to_capabilities, fitted_operations
 
 
 def continued(
@@ -39,6 +31,7 @@ def continued(
     options: Options,
 ) -> Iterator[list[Scenario]]:
     """Yield the runs of each of a sweep's scenarios with faults, the most important one first."""
+    capabilities = backend.capabilities
     turns: Counter[tuple[FaultKind, ...]] = Counter()
     start = crc32(f"{sweep.kind} {sweep.name}".encode())
 
@@ -46,49 +39,41 @@ def continued(
         # The kill between two calls has no fault, and follows the last system call.
         index = scenario.faults[0].system_call_number - 1 if scenario.faults else -1
         interrupted = baseline.enclosing_calls[index].operation
-        first_calls = continuation.first_calls(backend.capabilities, interrupted)
+        first_calls: tuple[str, ...] = continuation.first_calls(capabilities, interrupted)
 
-        sort = tuple(fault.kind for fault in scenario.faults)
-        turns[sort] += 1
-        own, drawn = _numbers_of_runs(backend, sweep, baseline.system_calls[index].changes)
-        in_turn = deque(first_calls)
-        in_turn.rotate(-start - turns[sort])
+        runs = []
+        if sweep.keeps_ending:
+            runs, first_calls = [scenario], ()
+        elif not sweep.scenario.is_one_call:
+            sort = tuple(fault.kind for fault in scenario.faults)
+            turns[sort] += 1
+            first_calls = (first_calls[(start + turns[sort]) % len(first_calls)],)
+
+            # A history may repair the damage that the scenario's own ending is there to meet. The
+            # ending of a compaction is merely more of its workload, and its runs are slow.
+            may_leave_damage = not scenario.faults or baseline.system_calls[index].changes
+            if may_leave_damage and not sweep.growth_cost:
+                runs = [scenario]
 
         rng = Random(f"{options.seed} {scenario}")
-        histories = [
-            continuation.history(backend.capabilities, call, rng) for call in list(in_turn)[:drawn]
-        ]
+        histories = [continuation.history(capabilities, call, rng) for call in first_calls]
         if options.then:
             histories.append(parse_operations(options.then))
-        yield own * [scenario] + [_with_history(backend, scenario, each) for each in histories]
-
-
-def _numbers_of_runs(
-    backend: BackendUnderTest, sweep: ScenarioSweep, is_at_change: bool
-) -> tuple[int, int]:
-    """Return how many runs a fault gets with the scenario's own ending, and with a history."""
-    if sweep.scenario.is_one_call:
-        return 0, continuation.FIRST_CALLS_MAX
-    if sweep.keeps_ending:
-        return 1, 0
-    if sweep.is_targeted:  # Its ending is its point.
-        return 1, int(is_at_change and not sweep.growth_cost)
-    if is_at_change and not sweep.growth_cost:  # A compaction's ending is merely its workload.
-        return 1, int(leaves_new_damage(backend, sweep.name))
-    return 0, 1
+        yield runs + [_with_history(backend, scenario, history) for history in histories]
 
 
 def _with_history(backend: BackendUnderTest, scenario: Scenario, history: Operations) -> Scenario:
     """Put a history before the first call that worker 1 makes in a scenario's last part.
 
-    If the history ends the worker's session, that comes last, as it would repair what is in memory.
+    If the history ends by ending the session, that comes last, as it would repair the memory.
     """
     if any(fault.kind is FaultKind.KEEP_FAILING for fault in scenario.faults):
         history = fitted_operations(backend, history)  # Its reads may fail too.
+    end = tuple(each for each in history[-1:] if each.verb in (*ENDS, "close"))
+    calls = history[: len(history) - len(end)]
 
-    calls = tuple(itertools.takewhile(lambda each: each.verb not in (*ENDS, "close"), history))
-    before = tuple(
+    of_others = tuple(
         itertools.takewhile(lambda each: each.worker > 1 or each.verb in ENDS, scenario.after)
     )
-    after = before + calls + scenario.after[len(before) :] + history[len(calls) :]
+    after = of_others + calls + scenario.after[len(of_others) :] + end
     return fit_to_capabilities(backend, replace(scenario, after=after, drawn=history))
