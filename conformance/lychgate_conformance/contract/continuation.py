@@ -32,9 +32,11 @@ def first_calls(capabilities: Capabilities, interrupted: Operation) -> tuple[str
         return "ack claim ack", "put:y*{size}", "claim", "items"
     if interrupted.verb in ("dead", "drop", "list", "find") and not capabilities.is_plain:
         return _OF_DEAD_TASKS
+
+    of_tasks: tuple[str, ...] = ("done:a", "task:y*{size}", "pending")
     if capabilities.claims:
-        return "done:oldest drop:a claim done:oldest", "task:y*{size}", "claim", "list"
-    return "done:a", "task:y*{size}", "pending"
+        of_tasks = ("done:oldest drop:a claim done:oldest", "task:y*{size}", "claim", "list")
+    return of_tasks + _OF_DEAD_TASKS if interrupted.verb == "handoff" else of_tasks
 
 
 def history(capabilities: Capabilities, first_call: str, rng: Random) -> Operations:

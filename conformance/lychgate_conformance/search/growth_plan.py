@@ -17,6 +17,7 @@ from lychgate_conformance.execution.target import BackendUnderTest
 from lychgate_conformance.search import budget
 from lychgate_conformance.search.finding import Kind
 from lychgate_conformance.search.growth import (
+    ALONE,
     BATCHED,
     BESIDE,
     FURTHER,
@@ -60,7 +61,8 @@ def _further_errors(backend: BackendUnderTest, rare: RareCall) -> Iterator[Sweep
     """
     scenario = rare.scenario
     going_on = backend.scenarios.going_on
-    scenarios = {}
+    few_calls = rare.following(budget.CALLS_OF_GOING_ON)
+    scenarios = {ALONE: replace(scenario, after=(few_calls, *going_on))}
 
     # What the error has left may spoil the next compaction. That one may also repair it, though.
     if rare.is_compaction and rare.calls_to_next is not None:

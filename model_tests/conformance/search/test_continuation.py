@@ -86,6 +86,7 @@ def first_verbs_by_fault(runs):
         (SegmentQueue, "task:a | task:b |", 3),
         (JobLog, "task:a | task:b |", 3),  # Without dead tasks, its only read is a claim.
         ("minimal", "dead:a | dead:b |", 3),
+        ("minimal", "task:a | handoff:a |", 6),
         ("delivery", "put:a | put:b |", 4),
     ],
 )
