@@ -50,7 +50,7 @@ def import_library(name: str, program: Program) -> None:
 def _is_backend(module: str, program: Program) -> bool:
     """Tell whether a module is the one that a backend's name gives, by its name or its file."""
     if not isinstance(program, str):
-        return False  # Whoever passes a factory has imported it already.
+        return False  # A caller that passes a factory has imported it already.
     place, _ = place_of(program)
     file = getattr(sys.modules[module], "__dict__", {}).get("__file__")
     return module == place or (isinstance(file, str) and _is_same_path(file, place))
