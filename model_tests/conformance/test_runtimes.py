@@ -64,7 +64,8 @@ class MappedLog:
         return task_id
 
     def pending_tasks(self) -> list[Any]:
-        return [json.loads(line) for line in self.pages[4 : self.end()].splitlines()]
+        rows = map(json.loads, self.pages[4 : self.end()].splitlines())
+        return list({row[0]: row for row in rows}.values())
 
     def close(self) -> None:
         self.pages.close()
