@@ -18,6 +18,7 @@ from lychgate_conformance.contract.values import HOUR_MS
 _OF_DEAD_TASKS = ("drop:a", "dead:y*{size}", "list")
 _SHARE_WITH_WAIT = 0.3
 _LENGTHS = (0, 0, 1, 2, 4, 8)
+_SMALL_SIZES = (0, 0, 0, 30, 300, 300)
 _SIZES = (0, 0, 0, 30, 300, 5000)
 _ENDS = ("", "", "close", "exit")
 """Without an end, the worker reads and then closes. Either may hide what the files lack."""
@@ -39,7 +40,7 @@ def first_calls(capabilities: Capabilities, interrupted: Operation) -> tuple[str
     return of_tasks + _OF_DEAD_TASKS if interrupted.verb == "handoff" else of_tasks
 
 
-def history(capabilities: Capabilities, first_call: str, rng: Random) -> Operations:
+def history(capabilities: Capabilities, first_call: str, rng: Random, is_small: bool) -> Operations:
     """Draw the operations of a worker that begins with one of the `first_calls`."""
     mix = swarm.some(rng, _actions(capabilities))
     actions = [first_call, *rng.choices(mix, k=rng.choice(_LENGTHS))]
@@ -48,7 +49,8 @@ def history(capabilities: Capabilities, first_call: str, rng: Random) -> Operati
     if capabilities.uses_path:  # A client keeps nothing that the end of its process could lose.
         actions.append(rng.choice(_ENDS))
 
-    filled = (operations(capabilities, action, rng.choice(_SIZES)) for action in actions)
+    sizes = _SMALL_SIZES if is_small else _SIZES
+    filled = (operations(capabilities, action, rng.choice(sizes)) for action in actions)
     return tuple(operation for action in filled for operation in action)
 
 

@@ -19,6 +19,7 @@ from lychgate_conformance.contract.scenario import FaultKind, Operations, Scenar
 from lychgate_conformance.execution.run import Run
 from lychgate_conformance.execution.runner import ENDS
 from lychgate_conformance.execution.target import BackendUnderTest
+from lychgate_conformance.linux.procfs import PAGE
 from lychgate_conformance.search.options import Options
 from lychgate_conformance.search.plan import ScenarioSweep, fit_to_capabilities, fitted_operations
 
@@ -34,6 +35,7 @@ def continued(
     capabilities = backend.capabilities
     turns: Counter[tuple[FaultKind, ...]] = Counter()
     start = crc32(f"{sweep.kind} {sweep.name}".encode())
+    is_small = _stays_small(sweep)
 
     for scenario in faulted:
         # The kill between two calls has no fault, and follows the last system call.
@@ -56,10 +58,19 @@ def continued(
                 runs = [scenario]
 
         rng = Random(f"{options.seed} {scenario}")
-        histories = [continuation.history(capabilities, call, rng) for call in first_calls]
+        histories = [
+            continuation.history(capabilities, call, rng, is_small) for call in first_calls
+        ]
         if options.then:
             histories.append(parse_operations(options.then))
         yield runs + [_with_history(backend, scenario, history) for history in histories]
+
+
+def _stays_small(sweep: ScenarioSweep) -> bool:
+    """Tell whether a scenario is about the order of its calls, and so gets no large record."""
+    scenario = sweep.scenario
+    has_large_record = any(each.size > PAGE for each in scenario.before + scenario.during)
+    return not (scenario.is_one_call or has_large_record or sweep.growth_cost)
 
 
 def _with_history(backend: BackendUnderTest, scenario: Scenario, history: Operations) -> Scenario:
