@@ -44,8 +44,8 @@ def history(capabilities: Capabilities, first_call: str, rng: Random, is_small: 
     """Draw the operations of a worker that begins with one of the `first_calls`."""
     mix = swarm.some(rng, _actions(capabilities))
     actions = [first_call, *rng.choices(mix, k=rng.choice(_LENGTHS))]
-    if rng.random() < _SHARE_WITH_WAIT:
-        actions.insert(rng.randint(1, len(actions)), rng.choice(_waits(capabilities)))
+    if (waits := _waits(capabilities)) and rng.random() < _SHARE_WITH_WAIT:
+        actions.insert(rng.randint(1, len(actions)), rng.choice(waits))
     if capabilities.uses_path:  # A client keeps nothing that the end of its process could lose.
         actions.append(rng.choice(_ENDS))
 
@@ -81,4 +81,4 @@ def _waits(capabilities: Capabilities) -> list[str]:
     """Return the ways in which time may pass. A history has one at most, so nothing expires."""
     if capabilities.profile == "delivery":
         return [f"wait*{10 * HOUR_MS} claim"]
-    return ["wait tick", "wait*2 tick wait tick claim"] if capabilities.claims else [""]
+    return ["wait tick", "wait*2 tick wait tick claim"] if capabilities.claims else []

@@ -21,7 +21,12 @@ from lychgate_conformance.execution.runner import ENDS
 from lychgate_conformance.execution.target import BackendUnderTest
 from lychgate_conformance.linux.procfs import PAGE
 from lychgate_conformance.search.options import Options
-from lychgate_conformance.search.plan import ScenarioSweep, fit_to_capabilities, fitted_operations
+from lychgate_conformance.search.plan import (
+    ScenarioSweep,
+    fit_to_capabilities,
+    fitted_operations,
+    leaves_new_damage,
+)
 
 
 def continued(
@@ -37,25 +42,26 @@ def continued(
     start = crc32(f"{sweep.kind} {sweep.name}".encode())
     is_small = _stays_small(sweep)
 
+    # A server leaves no files to meet, and a compaction ends merely with more of its workload.
+    has_ending = not (sweep.scenario.is_one_call or sweep.growth_cost)
+    ending_meets_damage = has_ending and capabilities.uses_path
+    affords_two_runs = not sweep.keeps_ending and leaves_new_damage(backend, sweep.name)
+
     for scenario in faulted:
         # The kill between two calls has no fault, and follows the last system call.
         index = scenario.faults[0].system_call_number - 1 if scenario.faults else -1
         interrupted = baseline.enclosing_calls[index].operation
         first_calls: tuple[str, ...] = continuation.first_calls(capabilities, interrupted)
 
-        runs = []
-        if sweep.keeps_ending:
-            runs, first_calls = [scenario], ()
+        # A history may repair the damage to a file that the scenario's own ending is there to meet.
+        may_leave_damage = not scenario.faults or baseline.system_calls[index].changes
+        needs_own_ending = sweep.keeps_ending or (may_leave_damage and ending_meets_damage)
+        if needs_own_ending and not affords_two_runs:
+            first_calls = ()
         elif not sweep.scenario.is_one_call:
             sort = tuple(fault.kind for fault in scenario.faults)
             turns[sort] += 1
             first_calls = (first_calls[(start + turns[sort]) % len(first_calls)],)
-
-            # A history may repair the damage that the scenario's own ending is there to meet. The
-            # ending of a compaction is merely more of its workload, and its runs are slow.
-            may_leave_damage = not scenario.faults or baseline.system_calls[index].changes
-            if may_leave_damage and not sweep.growth_cost:
-                runs = [scenario]
 
         rng = Random(f"{options.seed} {scenario}")
         histories = [
@@ -63,11 +69,15 @@ def continued(
         ]
         if options.then:
             histories.append(parse_operations(options.then))
-        yield runs + [_with_history(backend, scenario, history) for history in histories]
+        runs = [_with_history(backend, scenario, history) for history in histories]
+        yield [scenario, *runs] if needs_own_ending else runs
 
 
 def _stays_small(sweep: ScenarioSweep) -> bool:
-    """Tell whether a scenario is about the order of its calls, and so gets no large record."""
+    """Tell whether a scenario gets no large record, so that it suits a store with little room.
+
+    It is about the order of its calls. Other scenarios let a large record meet the same damage.
+    """
     scenario = sweep.scenario
     has_large_record = any(each.size > PAGE for each in scenario.before + scenario.during)
     return not (scenario.is_one_call or has_large_record or sweep.growth_cost)

@@ -106,6 +106,15 @@ def test_the_faults_of_another_scenario_take_the_first_calls_in_turn():
     assert {verb for [verb] in by_fault.values()} == {"pending", "task", "done"}
 
 
+def test_a_fault_at_a_change_keeps_its_ending_and_gets_a_history_once_for_each_call():
+    first, later = (planned("minimal", Kind.KILL, name) for name in ("add-dead", "first-handoff"))
+    with_own_ending = {each.faults for each in first if not each.drawn}
+
+    assert with_own_ending == {each.faults for each in first if each.drawn}
+    assert later
+    assert not any(each.drawn for each in later)
+
+
 def test_the_seed_draws_the_rest_of_a_history_but_not_its_first_call():
     one, same, other = (
         planned(SegmentQueue, Kind.KILL, "only-add-task", seed=seed) for seed in (0, 0, 1)
