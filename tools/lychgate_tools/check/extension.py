@@ -21,6 +21,7 @@ def is_safe(task: TlcTask, tree: Parsed) -> bool:
     if "INSTANCE" in local:  # We do not tell which instance a definition has come from.
         definitions = tree.definitions.values()
         local |= {each.name for each in definitions if each.place.module not in tree.visible}
+        local -= tree.declared
 
     constants = " ".join(cfg.parse(task.config).names("CONSTANTS"))
     return local.isdisjoint(re.findall(r"\w+", constants))

@@ -91,6 +91,7 @@ class Parsed:
 
     definitions: Mapping[str, Definition]
     visible: Sequence[str]  # These are the root module and those that it extends.
+    declared: frozenset[str] = frozenset()  # These are the constants and variables of those.
 
     def named(self, name: str) -> Definition | None:
         """Return the definition that the root module sees under this name, or None."""
@@ -148,7 +149,10 @@ def read(xml: bytes, visible: Sequence[str]) -> Parsed:
             tree = _node(body, names)
             definitions[uid] = Definition(names[uid], _place(symbol), level, tree, own)
 
-    return Parsed(definitions, visible)
+    declarations = (symbol for symbol in symbols.values() if symbol.tag == "OpDeclNode")
+    own_declarations = (symbol for symbol in declarations if _place(symbol).module in visible)
+    declared = frozenset(symbol.findtext("uniquename", "") for symbol in own_declarations)
+    return Parsed(definitions, visible, declared)
 
 
 def _place(element: ElementTree.Element) -> TextSpan:
