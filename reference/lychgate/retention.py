@@ -2,7 +2,8 @@
 
 Such a look is a *sweep*. A dead task is kept for at least `dead_tasks_retention_period`, and the
 first sweep after that drops it. A sweep reads every dead task, and may copy the file. So the next
-sweep waits until the oldest remaining task expires, and for at least a twentieth of the period.
+sweep waits until the oldest remaining task expires, but at least a twentieth of the period or an
+hour, whichever is shorter.
 
 If the clock is set back, tasks stay longer, but a sweep still comes within one period. If it is set
 forward, tasks expire early, because nothing else tells their age.
