@@ -220,7 +220,7 @@ class SeemsEmpty(Fifo):
 @pytest.mark.parametrize(
     ("store", "effects"),
     [
-        (Fifo, set()),
+        pytest.param(Fifo, set(), marks=pytest.mark.weekly),
         (Refusing, set()),
         (Cached, {"lost", "came-back"}),
         (SeemsEmpty, {"lost"}),
