@@ -1,5 +1,6 @@
 """No acknowledged task is out of the reach of the user who owns the store (W2)."""
 
+import ctypes
 import errno
 import os
 import pickle
@@ -18,6 +19,7 @@ pytestmark = needs_other_users
 
 ROOT, SERVICE, OTHER = 0, 61001, 61002
 GROUP = 61003
+PR_SET_DUMPABLE = 4
 LIVE = "deferred-dead_tasks-0"
 
 
@@ -30,6 +32,9 @@ def as_user(uid):
     finally:
         os.seteuid(ROOT)
         os.setegid(ROOT)
+        # A change of user closes /proc/PID of this process and of its later forks, so that the
+        # tests which inject faults could look there only with CAP_SYS_PTRACE.
+        ctypes.CDLL(None).prctl(PR_SET_DUMPABLE, 1, 0, 0, 0)
 
 
 @pytest.fixture
