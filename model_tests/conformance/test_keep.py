@@ -107,6 +107,7 @@ def test_the_last_words_of_a_worker_that_dies_are_kept(tmp_path: Path) -> None:
 
 
 @needs_strace
+@needs_injector
 def test_after_a_power_cut_the_files_are_those_before_the_recovery(tmp_path: Path) -> None:
     class SaysHello(ForgetsTheDirectory):
         def __init__(self, path: str, prefix: str, fsync_frequency: float) -> None:

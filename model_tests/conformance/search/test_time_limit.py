@@ -130,6 +130,7 @@ POWER_CUT = Options(["power-cut"], "open | task:a | task:b", fail_fast=True)
 
 
 @needs_strace
+@needs_injector
 def test_that_limit_leaves_a_power_cut_its_fix(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(budget, "SHRINK_S", 0)
     [finding] = run(Target(ForgetsTheDirectory), POWER_CUT).findings
@@ -137,6 +138,7 @@ def test_that_limit_leaves_a_power_cut_its_fix(monkeypatch: pytest.MonkeyPatch) 
 
 
 @needs_strace
+@needs_injector
 def test_a_fix_that_the_time_limit_has_cost_is_mentioned(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(budget, "DIAGNOSIS_S", 0)
     [finding] = run(Target(ForgetsTheDirectory), replace(POWER_CUT, time_limit_s=DAY_S)).findings
