@@ -220,7 +220,7 @@ class SeemsEmpty(Fifo):
 @pytest.mark.parametrize(
     ("store", "effects"),
     [
-        pytest.param(Fifo, set(), marks=pytest.mark.weekly),
+        (Fifo, set()),
         (Refusing, set()),
         (Cached, {"lost", "came-back"}),
         (SeemsEmpty, {"lost"}),
