@@ -106,7 +106,6 @@ def test_the_last_words_of_a_worker_that_dies_are_kept(tmp_path: Path) -> None:
     assert "out of luck" in (folder / "output.txt").read_text()
 
 
-@pytest.mark.slow
 @needs_strace
 @needs_injector
 def test_after_a_power_cut_the_files_are_those_before_the_recovery(tmp_path: Path) -> None:
@@ -137,7 +136,6 @@ def test_after_damage_the_files_are_the_damaged_copy(tmp_path: Path) -> None:
     assert "claim(" in (folder / "history.txt").read_text().partition("deletes the file")[2]
 
 
-@pytest.mark.slow
 @needs_injector
 def test_the_calls_of_threads_are_kept_and_replayed(tmp_path: Path) -> None:
     class ForMainThread(Folder):

@@ -47,7 +47,6 @@ def test_the_library_is_imported_once_and_the_store_in_each_worker(tmp_path: Pat
         assert "--import library --import csv" in command
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("library", "backend", "reason"),
     [
@@ -79,7 +78,6 @@ def test_a_wrong_use_is_refused(wrong: Target, reason: str) -> None:
         run(wrong)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("backend", "start_s", "count"),
     [

@@ -121,7 +121,6 @@ class EmptiesItsFileFirst(SegmentQueue):
         super().push(text)
 
 
-@pytest.mark.slow
 @needs_injector
 def test_the_item_of_a_killed_push_is_not_blamed_because_it_may_be_missing():
     options = Options(["kill"], "task:a | task:e |", shrinks=False)

@@ -91,8 +91,7 @@ def test_a_kill_comes_at_each_msync() -> None:
     [
         (MappedLog, "| open |", True),
         (MappedLog, "open | task:a close |", True),
-        # SQLite rebuilds the file that it maps.
-        pytest.param("sqlite", "open | close |", False, marks=pytest.mark.slow),
+        ("sqlite", "open | close |", False),  # SQLite rebuilds the file that it maps.
     ],
 )
 def test_a_pass_says_that_the_writes_to_a_map_were_not_judged(

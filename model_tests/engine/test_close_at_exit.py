@@ -83,7 +83,6 @@ def test_a_queue_on_disk_closes(statement, tmp_path):
         assert disk.pending_tasks()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "statement",
     [

@@ -69,7 +69,6 @@ def test_a_finding_names_the_calls_that_ran_at_once(bug: Any, title: str) -> Non
     assert "--samples" not in finding.command
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("scenario", "has_note"), [("threads", True), ("add-task", False)])
 def test_a_pass_of_that_recheck_says_that_it_is_no_proof(scenario: str, has_note: bool) -> None:
     report = run(Target(Control), Options(["calls", "threads"], scenario))

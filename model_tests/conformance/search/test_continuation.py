@@ -79,7 +79,6 @@ def first_verbs_by_fault(runs):
     return verbs
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", [Kind.KILL, Kind.ERROR])
 @pytest.mark.parametrize(
     ("store", "text", "first_calls"),
@@ -116,7 +115,6 @@ def test_a_fault_at_a_change_keeps_its_ending_and_gets_a_history_once_for_each_c
     assert not any(each.drawn for each in later)
 
 
-@pytest.mark.slow
 def test_the_seed_draws_the_rest_of_a_history_but_not_its_first_call():
     one, same, other = (
         planned(SegmentQueue, Kind.KILL, "only-add-task", seed=seed) for seed in (0, 0, 1)
@@ -170,7 +168,6 @@ class DurableButTrips(TripsOverTornLine):
     capabilities = {"survives_host_crash": True, "fsync_policy": "never"}
 
 
-@pytest.mark.slow
 @needs_strace
 def test_a_delete_meets_the_line_that_a_power_cut_has_torn():
     options = Options(["power-cut"], "| task:a |", fail_fast=True, shrinks=False)

@@ -66,7 +66,6 @@ def test_a_compaction_stays_in_its_part_if_it_comes_at_another_call() -> None:
     assert owners("") != owners("-further")  # Together, they would slow one part down too much.
 
 
-@pytest.mark.slow
 @needs_injector
 def test_the_parts_make_every_run_of_the_whole_and_none_twice() -> None:
     options = Options(["calls", "kill"], "only-add-task,remove-task")
@@ -96,7 +95,6 @@ def test_a_part_without_the_compactions_of_a_kind_borrows_one_run_of_them(
     assert borrower == 1 and owner > 1
 
 
-@pytest.mark.slow
 @needs_injector
 def test_a_part_whose_own_scenario_settles_nothing_passes_if_the_whole_does() -> None:
     """`close` makes no system call in this store, and the third part has no scenario at all."""
@@ -113,7 +111,6 @@ def test_no_part_passes_a_kind_that_nothing_can_settle() -> None:
     assert [part.exit_code for part in parts] == [2, 2, 2]
 
 
-@pytest.mark.slow
 @needs_injector
 def test_a_bug_fails_the_part_that_has_its_scenario() -> None:
     options = Options(["kill"], "remove-task,add-task-again", shrinks=False)
