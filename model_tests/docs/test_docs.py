@@ -27,7 +27,7 @@ import pytest
 
 from lychgate import Disk, Queue, Registry
 from lychgate.backend import Backend
-from lychgate.core.dead_letters import DeadLetters
+from lychgate_core.dead_letters import DeadLetters
 from lychgate_tools.sql_server import PostgresServer
 from model_tests.harness.needs import needs_injector, needs_strace
 from model_tests.harness.paths import ROOT

@@ -10,10 +10,6 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from lychgate import Disk
-from lychgate.core.lines import LINE_BYTES_MAX, is_valid, seal
-from lychgate.core.lock import DIRTY_FLAG, clean_flag
-from lychgate.core.minimal import Minimal
-from lychgate.core.posix import PosixFs
 from lychgate.disk.format import (
     WalAdd,
     dead_line,
@@ -25,6 +21,10 @@ from lychgate.disk.format import (
 )
 from lychgate.queue.job import Job, to_json, with_own_arguments
 from lychgate.records import ERROR_TEXT_MAX, JSON, Undecodable
+from lychgate_core.lines import LINE_BYTES_MAX, is_valid, seal
+from lychgate_core.lock import DIRTY_FLAG, clean_flag
+from lychgate_core.minimal import Minimal
+from lychgate_core.posix import PosixFs
 from model_tests.harness.paths import ROOT
 
 PAGE = (ROOT / "docs/reference/formats.md").read_text(encoding="utf-8")

@@ -12,7 +12,7 @@ import re
 from traceback import walk_stack
 from typing import NamedTuple
 
-from lychgate.core.wal import NAME_PATTERN
+from lychgate_core.wal import NAME_PATTERN
 
 LOCK, LIVE, COPY, LOG, DIRECTORY = "lock", "live", "copy", "log", "directory"
 

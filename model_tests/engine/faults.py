@@ -21,8 +21,8 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from lychgate import Disk
-from lychgate.core.fs import OpenMode, Status
 from lychgate.disk.os_fs import OsFs
+from lychgate_core.fs import OpenMode, Status
 from model_tests.engine.call_labels import label_of
 
 R = TypeVar("R")

@@ -15,10 +15,10 @@ from typing import Any
 import pytest
 
 from lychgate import Disk, StorageError
-from lychgate.core.dead_letters import DeadLetters
-from lychgate.core.lines import seal
 from lychgate.delivery import DeliveryQueue
 from lychgate.disk import os_fs
+from lychgate_core.dead_letters import DeadLetters
+from lychgate_core.lines import seal
 from model_tests.engine.faults import Store, is_free, open_files, stop_after
 from model_tests.harness.profiles import sweep_stride
 

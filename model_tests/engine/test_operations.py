@@ -23,8 +23,8 @@ from pathlib import Path
 import pytest
 
 from lychgate import Disk, StorageError
-from lychgate.core.lines import seal
 from lychgate.disk.names import dead_data_name
+from lychgate_core.lines import seal
 from model_tests.harness.mounts import mounted_tmpfs
 
 pytestmark = pytest.mark.slow

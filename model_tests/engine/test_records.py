@@ -14,7 +14,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from lychgate import ConfigError, Refused
-from lychgate.core.lines import seal
 from lychgate.disk.format import (
     WalAdd,
     WalRemove,
@@ -40,6 +39,7 @@ from lychgate.records import (
     id_text,
 )
 from lychgate.sql.rows import shown, stored
+from lychgate_core.lines import seal
 
 texts = st.text(st.characters(exclude_categories=()), max_size=12).filter(
     lambda text: not text or is_accepted(text)

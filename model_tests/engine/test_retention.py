@@ -14,10 +14,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from lychgate import ConfigError, Disk, Queue, configure
-from lychgate.core.lines import seal
 from lychgate.disk.format import dead_line, failed_at, parse_dead
 from lychgate.records import JSON, DeadTask
 from lychgate.retention import Sweeps
+from lychgate_core.lines import seal
 from model_tests.engine.faults import Fault, Store, stop_after
 
 PERIOD = 100.0
@@ -150,7 +150,7 @@ def test_a_sweep_that_times_out_is_counted_and_repeated(
     store: Clocked, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """An add takes the lock a second time for its sweep, and has succeeded by then (D14, D35)."""
-    monkeypatch.setattr("lychgate.core.lock.ATTEMPTS_MAX", 1)
+    monkeypatch.setattr("lychgate_core.lock.ATTEMPTS_MAX", 1)
     store.add_dead("a")
     store.time += PERIOD
 

@@ -14,8 +14,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from lychgate import Disk, Queue, Refused, Registry
-from lychgate.core.nesting import NESTING_MAX
 from lychgate.records import JSON
+from lychgate_core.nesting import NESTING_MAX
 
 TIMES = st.datetimes() | st.datetimes(timezones=st.just(UTC)) | st.dates() | st.times()
 LEAVES = (

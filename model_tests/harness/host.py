@@ -8,9 +8,9 @@ from collections.abc import Callable, Mapping
 from random import Random
 from typing import Any, cast
 
-from lychgate.core.lock import FLAG_BYTES
 from lychgate_conformance.powercut.micro_ops import Node
 from lychgate_conformance.powercut.state import DIRECTORY, crash_state_of
+from lychgate_core.lock import FLAG_BYTES
 from lychgate_tools.simulator.fs import GuardedFs, SimFs
 from lychgate_tools.simulator.machine import Machine
 from model_tests.harness.scheduler import Process, Scheduler

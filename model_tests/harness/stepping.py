@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from lychgate.core.fs import Fs
+from lychgate_core.fs import Fs
 from model_tests.harness.scheduler import Process, Scheduler, Shutdown, SystemCall
 
 FACTS = frozenset({"now", "elapsed", "random", "pid", "boot", "resolve", "give_to_owner"})

@@ -22,13 +22,13 @@ from lychgate import (
     StoreUnavailable,
     records,
 )
-from lychgate.core.lines import seal
-from lychgate.core.minimal import Minimal
-from lychgate.core.nesting import NESTING_MAX
 from lychgate.sql.options import driver_of
 from lychgate.sql.schema import apply
 from lychgate.testing import ManualClock
 from lychgate.threads import OsThreads
+from lychgate_core.lines import seal
+from lychgate_core.minimal import Minimal
+from lychgate_core.nesting import NESTING_MAX
 from model_tests.engine.queue_apps import JOB
 from model_tests.harness.database import connect_as_application as connect
 from model_tests.sql.conftest import SLOW_SERVERS
@@ -99,7 +99,7 @@ def assert_fails_and_is_retried(queue, store, runs, value):
 
 @pytest.mark.parametrize("codec", [records.JSON, Pickle()], ids=["json", "pickle"])
 def test_the_largest_task_keeps_its_arguments(open_store, codec, monkeypatch):
-    monkeypatch.setattr("lychgate.core.lines.LINE_BYTES_MAX", RECORD_BYTES)
+    monkeypatch.setattr("lychgate_core.lines.LINE_BYTES_MAX", RECORD_BYTES)
     monkeypatch.setattr("lychgate.records.RECORD_BYTES_MAX", RECORD_BYTES)
     monkeypatch.setattr("lychgate.sql.rows.RECORD_BYTES_MAX", RECORD_BYTES)
 

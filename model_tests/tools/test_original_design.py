@@ -16,9 +16,9 @@ from pathlib import Path
 
 import pytest
 
-from lychgate.core.dead_letters import DeadLetters
-from lychgate.core.lines import seal
 from lychgate.disk.os_fs import OsFs
+from lychgate_core.dead_letters import DeadLetters
+from lychgate_core.lines import seal
 from lychgate_dev.real_disks import jobs
 from lychgate_dev.real_disks.blocklog import BLOCK_BYTES
 from lychgate_dev.real_disks.filesystems import FILE_SYSTEMS

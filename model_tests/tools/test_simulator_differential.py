@@ -12,8 +12,6 @@ import hypothesis.strategies as st
 import pytest
 from hypothesis import example, given, settings
 
-from lychgate.core.fs import Fs, OpenMode, Status
-from lychgate.core.posix import PosixFs
 from lychgate.disk.os_fs import OsFs
 from lychgate_conformance.powercut.state import (
     DIRECTORY,
@@ -22,6 +20,8 @@ from lychgate_conformance.powercut.state import (
     cached_state,
     crash_state_of,
 )
+from lychgate_core.fs import Fs, OpenMode, Status
+from lychgate_core.posix import PosixFs
 from lychgate_tools.simulator.fs import GuardedFs, SimFs
 from lychgate_tools.simulator.machine import Machine
 from model_tests.harness.profiles import scaled

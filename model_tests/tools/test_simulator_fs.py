@@ -6,8 +6,8 @@ import errno
 
 import pytest
 
-from lychgate.core.fs import OpenMode
 from lychgate_conformance.powercut.state import DIRECTORY, Symlink, cached_state, crash_state_of
+from lychgate_core.fs import OpenMode
 from lychgate_tools.simulator.faults import Lasting, Loss, SimulatedFault
 from lychgate_tools.simulator.fs import GuardedFs, SimFs
 from lychgate_tools.simulator.machine import Crashed, Machine

@@ -17,12 +17,12 @@ import pytest
 from hypothesis.stateful import invariant
 
 from lychgate import StorageError
-from lychgate.core.lock import clean_flag
 from lychgate.delivery.errors import DeliveryCorrupt, DeliveryPoisoned, Result
 from lychgate.delivery.queue import DeliveryQueue
 from lychgate.delivery.recovery import Truncation
 from lychgate.delivery.results import Enqueued
 from lychgate.delivery.segments import LOCK
+from lychgate_core.lock import clean_flag
 from model_tests.derived.delivery.support.system import REASONS, System, file_name
 from model_tests.harness.host import STORE, any_errno
 from model_tests.harness.profiles import scaled

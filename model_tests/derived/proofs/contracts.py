@@ -8,9 +8,6 @@ from __future__ import annotations
 
 from typing import cast
 
-from lychgate.core import lines
-from lychgate.core.dead_letters import DeadLetters
-from lychgate.core.fs import Fs, Status, write_all
 from lychgate.delivery.limits import (
     Capacity,
     Fill,
@@ -21,6 +18,9 @@ from lychgate.delivery.limits import (
     put,
     worst_size,
 )
+from lychgate_core import lines
+from lychgate_core.dead_letters import DeadLetters
+from lychgate_core.fs import Fs, Status, write_all
 
 # TAIL REPAIR AND APPEND.
 

@@ -10,10 +10,10 @@ from unittest import mock
 from hypothesis import given
 from hypothesis import strategies as st
 
-from lychgate.core import lines
-from lychgate.core.fs import Fs, OpenMode
-from lychgate.core.lines import body_of, complete_lines, end_of_last_line, is_valid, seal
 from lychgate.disk.os_fs import OsFs
+from lychgate_core import lines
+from lychgate_core.fs import Fs, OpenMode
+from lychgate_core.lines import body_of, complete_lines, end_of_last_line, is_valid, seal
 from lychgate_tools.operate import lines as located
 
 BODIES = st.binary(max_size=40).map(lambda body: body.replace(b"\n", b" "))

@@ -12,9 +12,9 @@ from itertools import count
 import pytest
 
 from lychgate import Disk, StorageError
-from lychgate.core.lines import CHUNK_BYTES, seal
-from lychgate.core.lock import FLAG_BYTES
 from lychgate_conformance import crash_states
+from lychgate_core.lines import CHUNK_BYTES, seal
+from lychgate_core.lock import FLAG_BYTES
 from model_tests.engine.faults import Fault, FaultyFs, no_leak
 from model_tests.harness.needs import needs_strace
 

@@ -17,9 +17,9 @@ from random import Random
 import pytest
 
 from lychgate import ClosedError, DeadTasksLockTimeout, Disk, StorageError
-from lychgate.core import lock
-from lychgate.core.fs import OpenMode
 from lychgate.disk.os_fs import OsFs
+from lychgate_core import lock
+from lychgate_core.fs import OpenMode
 from model_tests.engine.faults import Fault, Store, is_free, no_leak, stop_after
 
 

@@ -22,8 +22,8 @@ from pathlib import Path
 import pytest
 
 from lychgate import LychgateError, StorageError
-from lychgate.core import wal
 from lychgate_conformance.linux.scratch import memory_directory
+from lychgate_core import wal
 from model_tests.engine.faults import ERRNOS, Fault, Store, no_leak
 from model_tests.harness.profiles import sweep_stride
 

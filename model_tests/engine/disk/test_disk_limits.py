@@ -20,7 +20,7 @@ from typing import Any
 import pytest
 
 from lychgate import ClosedError, ConfigError, Disk, LychgateError, Refused, StorageError
-from lychgate.core.nesting import NESTING_MAX
+from lychgate_core.nesting import NESTING_MAX
 from model_tests.engine.faults import Store, no_leak
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
@@ -48,7 +48,7 @@ def test_what_is_too_large_is_refused_before_anything_happens(
     store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The backend rejects a record that is too large before it makes any system call (D25)."""
-    monkeypatch.setattr("lychgate.core.lines.LINE_BYTES_MAX", 1000)
+    monkeypatch.setattr("lychgate_core.lines.LINE_BYTES_MAX", 1000)
     for call in (lambda: store.add("x" * 1000), lambda: store.add_dead("a", "x" * 1000)):
         with pytest.raises(Refused, match="the limit is 1000"):
             call()

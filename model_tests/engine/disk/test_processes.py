@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from lychgate import Disk
-from lychgate.core.fs import OpenMode
 from lychgate.disk.os_fs import OsFs
+from lychgate_core.fs import OpenMode
 from model_tests.engine.faults import FaultyFs, Store, is_free, no_leak, stop_after
 from model_tests.harness.needs import needs_proc
 

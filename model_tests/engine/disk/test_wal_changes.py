@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import pytest
 
-from lychgate.core import wal
-from lychgate.core.lines import seal
+from lychgate_core import wal
+from lychgate_core.lines import seal
 from model_tests.engine.faults import Fault, Store
 
 

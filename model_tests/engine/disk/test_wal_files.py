@@ -10,8 +10,8 @@ from unittest import mock
 import pytest
 
 from lychgate import Disk, StorageError
-from lychgate.core import wal
-from lychgate.core.lines import seal
+from lychgate_core import wal
+from lychgate_core.lines import seal
 from model_tests.engine.faults import Fault, Store
 
 

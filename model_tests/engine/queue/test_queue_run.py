@@ -43,9 +43,9 @@ from lychgate import (
     Undecodable,
     current,
 )
-from lychgate.core.lines import seal
 from lychgate.records import JSON
 from lychgate.testing import ManualClock, Memory
+from lychgate_core.lines import seal
 from model_tests.engine.queue_apps import JOB, PATIENCE_S, START, App
 
 ONE = Limits(concurrency=1)

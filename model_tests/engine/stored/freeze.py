@@ -16,7 +16,7 @@ import tempfile
 from pathlib import Path
 from zipfile import ZIP_DEFLATED, ZipFile
 
-from lychgate.core.posix import PosixFs
+from lychgate_core.posix import PosixFs
 from lychgate_tools.sql_server import SERVERS, connected
 from model_tests.engine.stored.contents import BOOT, ENDS
 from model_tests.harness.paths import ROOT

@@ -13,10 +13,10 @@ from typing import Any
 import pytest
 
 from lychgate import Disk
-from lychgate.core.minimal import Minimal
-from lychgate.core.posix import PosixFs
 from lychgate.delivery import DeliveryQueue, Result
 from lychgate.delivery.results import ItemView
+from lychgate_core.minimal import Minimal
+from lychgate_core.posix import PosixFs
 from model_tests.engine.stored.checks import (
     assert_same,
     check_queue,

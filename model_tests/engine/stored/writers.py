@@ -83,7 +83,7 @@ def _write_queue(open_backend: Callable[[], Disk | Sql], maybe_die: Callable[[],
 
 
 def _write_minimal(path: str, maybe_die: Callable[[], None]) -> None:
-    from lychgate.core.minimal import Minimal  # The first commit of the other formats lacks it.
+    from lychgate_core.minimal import Minimal  # The first commit of the other formats lacks it.
 
     store = Minimal(path)
     for number, value in enumerate(PLAIN):

@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 
 from lychgate import Disk, Queue, Registry, Sql, Undecodable, configure
-from lychgate.core import lock as core_lock
+from lychgate_core import lock as core_lock
 from lychgate_tools.cli import main
 from lychgate_tools.ui.errors import ExitCode
 from model_tests.engine.queue_apps import PATIENCE_S

@@ -13,8 +13,8 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from lychgate import ConfigError, Disk, LychgateError, Sql
-from lychgate.core.lines import seal
 from lychgate.delivery import DeliveryForeign, DeliveryQueue
+from lychgate_core.lines import seal
 from lychgate_tools.cli import main
 from model_tests.harness.profiles import scaled
 

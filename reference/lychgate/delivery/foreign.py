@@ -9,11 +9,11 @@ from __future__ import annotations
 
 import re
 
-from lychgate.core.fs import Fs
 from lychgate.delivery.errors import DeliveryForeign
 from lychgate.delivery.format import FORMAT_MARKER, MANIFEST_BYTES, parse_manifest
 from lychgate.delivery.segments import FORMAT, MANIFEST, read_small_file
 from lychgate.disk.foreign import DELIVERY_FILE, TASK_FILE
+from lychgate_core.fs import Fs
 
 
 def reject_foreign(fs: Fs, directory: str) -> None:

@@ -13,7 +13,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from lychgate.core.fs import Fs, OpenMode
 from lychgate.delivery.compaction import publish, retire
 from lychgate.delivery.errors import DeliveryCorrupt
 from lychgate.delivery.format import (
@@ -39,6 +38,7 @@ from lychgate.delivery.segments import (
 )
 from lychgate.delivery.state import ItemIndex
 from lychgate.stats import Stats
+from lychgate_core.fs import Fs, OpenMode
 
 
 @dataclass(frozen=True, slots=True)

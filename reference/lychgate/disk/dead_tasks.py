@@ -1,4 +1,4 @@
-"""Stores dead tasks as the lines of `core/dead_letters.py`, and reads them back.
+"""Stores dead tasks as the lines of `lychgate_core/dead_letters.py`, and reads them back.
 
 The threads of one process take turns before they try the lock file, so that they do not poll for it
 against each other, and so that their adds share an fsync. A reader has the turn and the lock only
@@ -14,10 +14,6 @@ from contextlib import contextmanager
 from functools import partial
 from typing import TypeVar
 
-from lychgate.core import lock
-from lychgate.core.dead_letters import Snapshot
-from lychgate.core.fs import Fs, closing
-from lychgate.core.lines import body_of, complete_lines, is_valid
 from lychgate.disk.damage import DamagedLines, SavingDeadLetters
 from lychgate.disk.failures import Reporting
 from lychgate.disk.foreign import check_dead_file, deleted, had_dead_file
@@ -29,6 +25,10 @@ from lychgate.log import store_log
 from lychgate.records import Codec, DeadTask
 from lychgate.stats import Stats
 from lychgate.threads import Locks
+from lychgate_core import lock
+from lychgate_core.dead_letters import Snapshot
+from lychgate_core.fs import Fs, closing
+from lychgate_core.lines import body_of, complete_lines, is_valid
 
 R = TypeVar("R")
 

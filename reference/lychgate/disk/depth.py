@@ -5,9 +5,6 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from lychgate.backend import Depth, is_running
-from lychgate.core.fs import Fs, OpenMode, closing
-from lychgate.core.lines import body_of
-from lychgate.core.wal import Wal, replay
 from lychgate.disk.failures import Reporting
 from lychgate.disk.foreign import is_foreign_log, not_understood
 from lychgate.disk.format import WalAdd, decode_payload, parse_wal
@@ -15,6 +12,9 @@ from lychgate.disk.names import log_prefix
 from lychgate.ids import added_at
 from lychgate.records import Codec
 from lychgate.stats import Stats
+from lychgate_core.fs import Fs, OpenMode, closing
+from lychgate_core.lines import body_of
+from lychgate_core.wal import Wal, replay
 
 
 class _Times(NamedTuple):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 from posixpath import dirname
 
-from lychgate.core.fs import Fs
+from lychgate_core.fs import Fs
 
 _NOT_OURS = (errno.EACCES, errno.EPERM, errno.EROFS, errno.EINVAL, errno.ENOTSUP)
 """With these errors a directory that we did not create needs no fsync. It belongs to somebody else,

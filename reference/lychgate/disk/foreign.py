@@ -11,11 +11,11 @@ import re
 from collections.abc import Iterator
 from contextlib import suppress
 
-from lychgate.core.fs import Fs, OpenMode, closing
-from lychgate.core.lines import TAIL_BYTES, body_of, chunks, complete_lines, is_valid
-from lychgate.core.lock import FLAG_BYTES
 from lychgate.disk.format import WalAdd, parse_wal, record_id
 from lychgate.errors import ConfigError
+from lychgate_core.fs import Fs, OpenMode, closing
+from lychgate_core.lines import TAIL_BYTES, body_of, chunks, complete_lines, is_valid
+from lychgate_core.lock import FLAG_BYTES
 
 RAGE_LOG = r"0-[0-9]{8}-[0-9]+-[0-9a-z]{1,7}"
 """What follows the prefix in the name of a log of Rage. Its random part is shorter than ours."""

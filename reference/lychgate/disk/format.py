@@ -7,7 +7,7 @@ The body of a dead task's line is one JSON object with `task_id` first and `cont
 then find both without a parser, so a context that cannot be read never hides its record.
 
 JSON is written unchanged. The bytes of any other codec are written in base64, after the codec's
-name. `core/lines.py` adds the checksum and the newline.
+name. `lychgate_core/lines.py` adds the checksum and the newline.
 """
 
 from __future__ import annotations
@@ -18,7 +18,6 @@ import re
 from base64 import b64decode, b64encode
 from typing import NamedTuple
 
-from lychgate.core.lines import HEADER_BYTES, body_of, seal
 from lychgate.errors import Refused
 from lychgate.records import (
     ERROR_TEXT_MAX,
@@ -33,6 +32,7 @@ from lychgate.records import (
     public_name,
 )
 from lychgate.values import json_text
+from lychgate_core.lines import HEADER_BYTES, body_of, seal
 
 _UNSAFE = re.compile(rb"[%:\x00-\x1f\x7f]")
 _QUOTED = re.compile(rb"%([0-9A-F]{2})")

@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from lychgate.core.wal import LogFile
 from lychgate.disk.damage import DamagedLines, SavingWal
 from lychgate.disk.os_fs import ResolvingFs
+from lychgate_core.wal import LogFile
 
 
 class OwnedWal(SavingWal):

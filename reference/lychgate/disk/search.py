@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from lychgate.core.fs import Fs, read_exactly
-from lychgate.core.lines import HEADER_BYTES, LINE_BYTES_MAX
+from lychgate_core.fs import Fs, read_exactly
+from lychgate_core.lines import HEADER_BYTES, LINE_BYTES_MAX
 
 WINDOW_BYTES = 256 * 1024
 

@@ -1,4 +1,4 @@
-"""Decides when the log of `core/wal.py` is fsynced, and when the logs of others are adopted.
+"""Decides when the log of `lychgate_core/wal.py` is fsynced, and when the logs of others are adopted.
 
 A task stays in the log of the process that added it, until that process removes it or ends.
 The log is then an orphan, which the next process adopts that asks for its tasks.
@@ -12,8 +12,6 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import NamedTuple
 
-from lychgate.core.fs import Fs, OpenMode, Status, closing
-from lychgate.core.wal import Replay, Wal, replay
 from lychgate.disk.failures import Reporting
 from lychgate.disk.foreign import is_foreign_log, not_understood
 from lychgate.disk.group_commit import GroupCommit
@@ -21,6 +19,8 @@ from lychgate.errors import ClosedError, StorageError
 from lychgate.ids import TaskIds
 from lychgate.stats import Stats
 from lychgate.threads import Locks
+from lychgate_core.fs import Fs, OpenMode, Status, closing
+from lychgate_core.wal import Replay, Wal, replay
 
 
 class Change(NamedTuple):

@@ -27,10 +27,10 @@ from contextlib import suppress
 from functools import partial
 from typing import NamedTuple
 
-from lychgate.core.posix import PosixFs
 from lychgate.sql.sqlite_files import as_trouble, errors_as_trouble, lock_within
 from lychgate.sql.sqlite_forks import may_lock_index, take_charge
 from lychgate.sql.sqlite_locks import IndexLocks, Presence
+from lychgate_core.posix import PosixFs
 
 _INDEX_HEADER = struct.Struct("=16sI76xI28xI")
 _LOG_HEADER_BYTES = 32

@@ -15,7 +15,7 @@ from lychgate_tools.tlc.spec_dir import own_spec
 from lychgate_tools.ui.errors import ExitCode, UserError, named
 
 ROOT = Path(__file__).parents[3]
-CORE = "reference/lychgate/core"
+CORE = "reference/lychgate_core"
 _TEXT = Path(__file__).with_name("text")
 
 

@@ -11,12 +11,12 @@ from dataclasses import replace
 from functools import cache, partial
 from itertools import groupby
 
-from lychgate.core.fs import OpenMode
 from lychgate_conformance.powercut.micro_ops import ROOT
 from lychgate_conformance.powercut.models import FILE_SYSTEMS, PORTABLE, Model
 from lychgate_conformance.powercut.moment import Moment
 from lychgate_conformance.powercut.paths import dirty_units
 from lychgate_conformance.powercut.state import CrashState, cached_state, crash_state_of
+from lychgate_core.fs import OpenMode
 from lychgate_tools.lessons.lesson import NEXT_PROGRAM, Answer, Call, Lesson, in_words
 from lychgate_tools.litmus.program import apply, bytes_of, shown, start_of, step_of
 from lychgate_tools.simulator.fs import SimFs

@@ -16,8 +16,6 @@ from collections.abc import Iterator
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from lychgate.core.lines import HEADER_BYTES
-from lychgate.core.lock import DIRTY_FLAG
 from lychgate.delivery.format import (
     FORMAT_MARKER,
     MAGIC,
@@ -39,6 +37,8 @@ from lychgate.disk.foreign import DELIVERY_FILE, OTHER_VERSION, RAGE_LOG, is_tas
 from lychgate.disk.format import WalAdd, parse_wal, record_id
 from lychgate.log import is_connection_string
 from lychgate_conformance.prose import counted
+from lychgate_core.lines import HEADER_BYTES
+from lychgate_core.lock import DIRTY_FLAG
 from lychgate_tools.operate.lines import TORN_DEAD_TASK, lines_of
 from lychgate_tools.ui.errors import ExitCode, UserError
 from lychgate_tools.ui.terminal import Status, colour, print_json, verdict, wrapped

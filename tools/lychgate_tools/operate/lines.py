@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import BinaryIO, NamedTuple
 
-from lychgate.core.lines import CHUNK_BYTES, HEADER_BYTES, LINE_BYTES_MAX, body_of, is_valid
+from lychgate_core.lines import CHUNK_BYTES, HEADER_BYTES, LINE_BYTES_MAX, body_of, is_valid
 
 TORN_DEAD_TASK = "it has no newline, because its write has not finished; the next add removes it"
 

@@ -12,8 +12,8 @@ import sys
 from typing import Any
 
 from lychgate import DeadTasksLockTimeout, Disk
-from lychgate.core import lock
 from lychgate.disk.os_fs import OsFs
+from lychgate_core import lock
 from model_tests.derived.dead_letter.support.engines import DISK
 from model_tests.derived.dead_letter.support.steps import Program
 from model_tests.harness.disk_files import PREFIX

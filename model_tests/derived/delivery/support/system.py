@@ -13,10 +13,10 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping
 
-from lychgate.core.fs import OpenMode
 from lychgate.delivery import format as fmt
 from lychgate.delivery.queue import DeliveryQueue
 from lychgate.delivery.segments import LOCK, parse_segment_name, segment_name
+from lychgate_core.fs import OpenMode
 from model_tests.derived.delivery.support.consumer import Consumer
 from model_tests.harness.host import STORE, Host
 from model_tests.harness.scheduler import SystemCall

@@ -15,13 +15,13 @@ from unittest.mock import patch
 
 from lychgate import Disk, StorageError
 from lychgate.backend import PendingTask
-from lychgate.core import lines, wal
-from lychgate.core.fs import OpenMode, Status
 from lychgate.disk.damage import DamagedLines
 from lychgate.disk.format import wal_add_line
 from lychgate.records import Codec
 from lychgate_conformance.powercut.micro_ops import Node
 from lychgate_conformance.powercut.moment import Moment
+from lychgate_core import lines, wal
+from lychgate_core.fs import OpenMode, Status
 from lychgate_tools.simulator.faults import SimulatedFault
 from lychgate_tools.simulator.fs import SimFs
 from model_tests.derived.wal.support.recovery import check_recovery
