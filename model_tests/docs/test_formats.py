@@ -21,9 +21,9 @@ from lychgate.disk.format import (
 )
 from lychgate.queue.job import Job, to_json, with_own_arguments
 from lychgate.records import ERROR_TEXT_MAX, JSON, Undecodable
+from lychgate_core import Minimal
 from lychgate_core.lines import LINE_BYTES_MAX, is_valid, seal
 from lychgate_core.lock import DIRTY_FLAG, clean_flag
-from lychgate_core.minimal import Minimal
 from lychgate_core.posix import PosixFs
 from model_tests.harness.paths import ROOT
 

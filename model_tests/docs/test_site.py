@@ -37,6 +37,7 @@ def test_the_pages_say_nothing_that_html_takes_for_a_tag() -> None:
 @pytest.mark.parametrize(
     ("package", "page"),
     [
+        ("lychgate_core", "api-core.md"),
         ("lychgate", "api.md"),
         ("lychgate.aio", "api-aio.md"),
         ("lychgate.delivery", "api-delivery.md"),

@@ -30,11 +30,11 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return built
 
 
-def test_three_packages_and_nothing_else(wheel: Path) -> None:
+def test_four_packages_and_nothing_else(wheel: Path) -> None:
     """No generic name may reach a user's site-packages. The specification is included."""
     names = zipfile.ZipFile(wheel).namelist()
     tops = {name.partition("/")[0] for name in names}
-    packages = {"lychgate", "lychgate_conformance", "lychgate_tools"}
+    packages = {"lychgate_core", "lychgate", "lychgate_conformance", "lychgate_tools"}
     assert {top for top in tops if not top.endswith(".dist-info")} == packages
     assert {f"{package}/py.typed" for package in packages} <= set(names)
     shipped = {name for name in names if name.startswith("lychgate_tools/_spec/")}

@@ -26,8 +26,8 @@ from lychgate.sql.options import driver_of
 from lychgate.sql.schema import apply
 from lychgate.testing import ManualClock
 from lychgate.threads import OsThreads
+from lychgate_core import Minimal
 from lychgate_core.lines import seal
-from lychgate_core.minimal import Minimal
 from lychgate_core.nesting import NESTING_MAX
 from model_tests.engine.queue_apps import JOB
 from model_tests.harness.database import connect_as_application as connect

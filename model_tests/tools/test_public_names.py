@@ -16,6 +16,7 @@ from zlib import crc32
 import pytest
 
 import lychgate
+import lychgate_core
 from lychgate import Disk, Sql, aio
 from lychgate.records import describe_error, public_name
 from lychgate_tools.cli import main
@@ -55,6 +56,10 @@ def _rewrite(directory: Path, url: str) -> None:
     with closing(sqlite3.connect(url.removeprefix("sqlite:///"))) as db, db:
         set_old = "UPDATE lychgate_dead_tasks SET failure_class = ? WHERE failure_class = ?"
         assert db.execute(set_old, (OLD, "shop.Unloadable")).rowcount == 1
+
+
+def test_an_error_of_the_core_is_stored_as_one_of_ours() -> None:
+    assert describe_error(lychgate_core.LockTimeout())[0] == "lychgate.LockTimeout"
 
 
 def test_names_of_others_stay_as_they_are() -> None:

@@ -18,15 +18,11 @@ To read the code, follow a task from the top down:
     queue/       runs tasks when they are due, retries failures, dead-letters what keeps failing
     store.py     is the queue's internal interface, which adds claims to that of a backend
     backend.py   is the interface between the queue and any backend
-    disk/        is the backend on plain files: a write-ahead log and a dead-letter file
-    core/        holds the five protocols on which `disk/` is built
+    disk/        is the backend on plain files, built on the five protocols of `lychgate_core`
     sql/         is the backend on SQLite, PostgreSQL or MariaDB
     delivery/    is a queue of its own, which leases items to consumers
 """
 
-from lychgate.backend import Backend, ClaimLost, Depth, PendingTask
-from lychgate.config import configure
-from lychgate.disk.backend import Disk
 from lychgate.errors import (
     ClosedError,
     ConfigError,
@@ -36,6 +32,15 @@ from lychgate.errors import (
     StorageError,
     UnsupportedPlatform,
 )
+
+try:
+    import lychgate_core  # noqa: F401 (the modules below use it, and would fail with another error)
+except ImportError as error:  # This system has no flock.
+    raise UnsupportedPlatform(str(error)) from error
+
+from lychgate.backend import Backend, ClaimLost, Depth, PendingTask
+from lychgate.config import configure
+from lychgate.disk.backend import Disk
 from lychgate.nil import Nil
 from lychgate.queue.errors import (
     NoThread,

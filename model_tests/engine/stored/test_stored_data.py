@@ -15,7 +15,7 @@ import pytest
 from lychgate import Disk
 from lychgate.delivery import DeliveryQueue, Result
 from lychgate.delivery.results import ItemView
-from lychgate_core.minimal import Minimal
+from lychgate_core import Minimal
 from lychgate_core.posix import PosixFs
 from model_tests.engine.stored.checks import (
     assert_same,

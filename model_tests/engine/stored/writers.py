@@ -6,6 +6,7 @@ import logging
 import os
 from collections.abc import Callable
 from functools import partial
+from importlib import import_module
 from typing import Any
 
 from lychgate import Disk, Limits, Queue, Registry, Sql
@@ -83,7 +84,8 @@ def _write_queue(open_backend: Callable[[], Disk | Sql], maybe_die: Callable[[],
 
 
 def _write_minimal(path: str, maybe_die: Callable[[], None]) -> None:
-    from lychgate_core.minimal import Minimal  # The first commit of the other formats lacks it.
+    # The first commit of this format has the class here, and that of the other formats lacks it.
+    Minimal = import_module("lychgate.core.minimal").Minimal
 
     store = Minimal(path)
     for number, value in enumerate(PLAIN):

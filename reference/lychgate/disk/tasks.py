@@ -1,4 +1,4 @@
-"""Decides when the log of `lychgate_core/wal.py` is fsynced, and when the logs of others are adopted.
+"""Decides when the core's write-ahead log is fsynced, and when the logs of others are adopted.
 
 A task stays in the log of the process that added it, until that process removes it or ends.
 The log is then an orphan, which the next process adopts that asks for its tasks.

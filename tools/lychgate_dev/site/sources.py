@@ -29,6 +29,7 @@ _PAGES = (
     "docs/**/*.md",
     "spec/README.md",
     "spec/*/README.md",
+    "reference/README.md",
     "model_tests/README.md",
     "conformance/examples/README.md",
 )
@@ -110,7 +111,7 @@ def _navigation(index: str) -> str:
     groups["Tutorials"].insert(1, "save-a-file")
     groups["Tutorials"].append("lessons")
     groups["Explanation"] = [*overview_and_chapters, "guarantees", *groups["Explanation"]]
-    groups["Reference"] += ["conformance/examples/README", "docs/README"]
+    groups["Reference"] += ["reference/README", "conformance/examples/README", "docs/README"]
     groups["Specification"] = ["spec/README", "spec/*/README"]
     for_maintainers = groups.pop("For maintainers")  # This group comes last.
     groups["For maintainers"] = ["CONTRIBUTING", *for_maintainers, "model_tests/README"]
