@@ -14,7 +14,7 @@ from pathlib import Path
 from lychgate_conformance.linux import procfs
 from lychgate_dev.run.outcomes import Outcome, read_outcome
 from lychgate_dev.run.parts import CHECKOUT, Part
-from lychgate_tools.ui.progress import Progress
+from lychgate_tools.ui.progress import Progress, seconds
 
 _GRACE_S = 1.2  # After Ctrl-C, a child has this long to clean up.
 _RUN_ID = "LYCHGATE_RUN"
@@ -27,28 +27,18 @@ _PROGRAMS = {
 
 def run_parts(parts: Sequence[Part], reports: Path) -> Generator[Outcome, None, None]:
     """Run the parts one after another, and yield the outcome of each as soon as it ends."""
-    with Progress("checking", len(parts), "parts") as progress:
+    # Parts differ too much in length for an estimate of the time left, so the line gets no total.
+    with Progress("checking", unit=f"of {len(parts)} parts") as progress:
         for done, part in enumerate(parts):
             began = time.monotonic()
             with _started(part, reports) as process:
                 while process.poll() is None:
                     time.sleep(0.1)
                     if sys.stderr.isatty():  # In a log, one line for each part is enough.
-                        share = _share_done(parts, done, time.monotonic() - began)
-                        progress.update(done, part.name, share)
+                        progress.update(done, f"{part.name}, {seconds(time.monotonic() - began)}")
 
             progress.clear()
             yield read_outcome(part, process.returncode, time.monotonic() - began, reports)
-
-
-def _share_done(parts: Sequence[Part], done: int, running_s: float) -> float:
-    """Estimate how much of the run is over, `running_s` seconds after `done` parts have ended."""
-    total_s = sum(part.usual_s for part in parts)
-    ended_s = sum(part.usual_s for part in parts[:done])
-
-    # A part that takes longer than usual must not look finished.
-    current_s = min(running_s, 0.9 * parts[done].usual_s)
-    return (ended_s + current_s) / total_s
 
 
 @contextmanager
