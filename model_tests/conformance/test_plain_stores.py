@@ -12,7 +12,7 @@ from lychgate_conformance import Options, Target, run
 from lychgate_conformance.adapter.plain_store import Queue, wrapped
 from lychgate_conformance.contract.scenario import scenario
 from lychgate_conformance.errors import AdapterError
-from lychgate_conformance.execution.runner import run_scenario
+from lychgate_conformance.execution.running import run_scenario
 from lychgate_conformance.mutants import catalogue
 from lychgate_conformance.report.text import as_text
 from lychgate_conformance.suite import opened

@@ -18,7 +18,7 @@ import pytest
 from lychgate_conformance import Options, Target, run
 from lychgate_conformance.adapter.resolve import BUILT_IN
 from lychgate_conformance.contract.scenario import scenario
-from lychgate_conformance.execution.runner import run_scenario
+from lychgate_conformance.execution.running import run_scenario
 from lychgate_conformance.report.text import as_text
 from lychgate_conformance.suite import opened
 from model_tests.harness.needs import needs_injector, needs_strace

@@ -11,7 +11,7 @@ from lychgate_conformance.adapter import python_adapter
 from lychgate_conformance.adapter.replies import ProtocolError
 from lychgate_conformance.contract.scenario import scenario
 from lychgate_conformance.execution.launch import Program
-from lychgate_conformance.execution.runner import run_scenario
+from lychgate_conformance.execution.running import run_scenario
 from lychgate_conformance.execution.worker import ThreadsRemain
 from lychgate_conformance.suite import opened
 from model_tests.conformance.thread_stores import (

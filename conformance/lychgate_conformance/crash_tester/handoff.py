@@ -20,10 +20,10 @@ from lychgate_conformance.crash_tester.findings import CrashVerdict, Finding, Ou
 from lychgate_conformance.crash_tester.moves import Move, moves
 from lychgate_conformance.crash_tester.record import ProgramRun
 from lychgate_conformance.crash_tester.rule import FileRule
+from lychgate_conformance.powercut.cuts import Cut, Image
 from lychgate_conformance.powercut.fix import blame
 from lychgate_conformance.powercut.listing import Coverage, Cuts
 from lychgate_conformance.powercut.models import FILE_SYSTEMS, Model
-from lychgate_conformance.powercut.replay import Cut, Image
 from lychgate_conformance.powercut.timeline import Timeline
 
 _CUTS_FOR_A_MOMENT = 200

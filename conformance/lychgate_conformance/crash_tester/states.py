@@ -24,10 +24,10 @@ from lychgate_conformance.crash_tester.record import ProgramRun, run_function
 from lychgate_conformance.crash_tester.with_checker import STATES, changes_that_matter
 from lychgate_conformance.errors import NotTested
 from lychgate_conformance.linux.scratch import memory_directory
+from lychgate_conformance.powercut.cuts import Cut
 from lychgate_conformance.powercut.fix import blame, file_systems, suggest
 from lychgate_conformance.powercut.listing import Identities, Listing, moments_of
 from lychgate_conformance.powercut.models import VERDICT_MODELS
-from lychgate_conformance.powercut.replay import Cut
 from lychgate_conformance.powercut.timeline import Timeline
 from lychgate_conformance.recorder.recording import without_rebuilt
 

@@ -24,11 +24,11 @@ from lychgate_conformance.crash_tester.findings import (
 from lychgate_conformance.crash_tester.record import ProgramRun
 from lychgate_conformance.crash_tester.rule import changed_files
 from lychgate_conformance.errors import NotTested
+from lychgate_conformance.powercut.cuts import Cut
 from lychgate_conformance.powercut.fix import Blame, Fix, blame, can_happen, prove, suggest
 from lychgate_conformance.powercut.listing import Coverage, Identities, Listing, moments_of
 from lychgate_conformance.powercut.micro_ops import Scope
 from lychgate_conformance.powercut.models import FILE_SYSTEMS, PORTABLE, Model
-from lychgate_conformance.powercut.replay import Cut
 from lychgate_conformance.powercut.state import crash_state_of
 from lychgate_conformance.powercut.timeline import Timeline
 from lychgate_conformance.recorder.recording import without_rebuilt

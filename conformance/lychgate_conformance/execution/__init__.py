@@ -1,5 +1,6 @@
 """The run of one scenario in real processes, with its faults.
 
+running     gives a run its directory and its server, and merges its recording
 runner      executes a scenario, and records its history
 run         is that record, with the system calls and the faults
 victim      numbers the system calls of a worker, and gives them their faults

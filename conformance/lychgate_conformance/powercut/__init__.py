@@ -2,7 +2,7 @@
 
     micro_ops  records what a run did to a disk, in the smallest parts that a crash can lose
     models     says what each file system keeps in order, and what a sync forces to the disk
-    replay     builds the files that one power cut leaves
+    cuts       describes one power cut, and builds the files that it leaves
     timeline   says when each change is durable on a file system, and which changes it needs
     listing    lists the crash states of a whole run, the most revealing ones first
     fix        finds the cause of a bad state, the missing syncs, and the file systems

@@ -13,9 +13,9 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from itertools import islice
 
+from lychgate_conformance.powercut.cuts import Cut, Replayer
 from lychgate_conformance.powercut.listing import Cuts
 from lychgate_conformance.powercut.models import FILE_SYSTEMS
-from lychgate_conformance.powercut.replay import Cut, Replayer
 from lychgate_conformance.powercut.timeline import MissingSync, SyncTarget, Timeline, sync_target
 
 IsBad = Callable[[Cut], bool]

@@ -17,9 +17,9 @@ from dataclasses import dataclass, field
 from itertools import groupby, pairwise
 from typing import NamedTuple, TypeVar
 
+from lychgate_conformance.powercut.cuts import Cut, Image, Replayer, Tear
 from lychgate_conformance.powercut.micro_ops import SizeSet, UnitWrite, WriteCall
 from lychgate_conformance.powercut.models import Order
-from lychgate_conformance.powercut.replay import Cut, Image, Replayer, Tear
 from lychgate_conformance.powercut.state import CrashState
 from lychgate_conformance.powercut.timeline import Timeline
 

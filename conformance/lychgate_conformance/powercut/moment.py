@@ -8,10 +8,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from itertools import islice
 
+from lychgate_conformance.powercut.cuts import Cut, Replayer
 from lychgate_conformance.powercut.listing import EXHAUSTIVE_MAX, Cuts
 from lychgate_conformance.powercut.micro_ops import Recorder
 from lychgate_conformance.powercut.models import PORTABLE, Model
-from lychgate_conformance.powercut.replay import Cut, Replayer
 from lychgate_conformance.powercut.state import CrashState
 from lychgate_conformance.powercut.timeline import Timeline
 

@@ -22,6 +22,7 @@ from dataclasses import dataclass
 from itertools import accumulate
 from typing import NamedTuple
 
+from lychgate_conformance.powercut.cuts import Cut, Replayer, entries
 from lychgate_conformance.powercut.micro_ops import (
     BLOCK_BYTES,
     Change,
@@ -39,7 +40,6 @@ from lychgate_conformance.powercut.micro_ops import (
     touched,
 )
 from lychgate_conformance.powercut.models import Model, Order
-from lychgate_conformance.powercut.replay import Cut, Replayer, entries
 
 NEVER = sys.maxsize
 """The moment at which a change becomes durable if no sync covers it."""

@@ -17,10 +17,10 @@ from lychgate_conformance.crash_tester.handoff import judge_handoffs
 from lychgate_conformance.crash_tester.record import Ignored, ProgramRun
 from lychgate_conformance.crash_tester.rule import changed_files
 from lychgate_conformance.crash_tester.without_checker import judge
+from lychgate_conformance.powercut.cuts import Cut
 from lychgate_conformance.powercut.micro_ops import ROOT, Recorder, Scope
 from lychgate_conformance.powercut.models import PORTABLE, VERDICT_MODELS
 from lychgate_conformance.powercut.moment import Moment
-from lychgate_conformance.powercut.replay import Cut
 from lychgate_conformance.powercut.state import crash_state_of
 from lychgate_conformance.recorder.recording import Recording
 from lychgate_tools.cli import main

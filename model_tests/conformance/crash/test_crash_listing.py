@@ -8,12 +8,12 @@ import pytest
 from hypothesis import given, note, settings
 from hypothesis import strategies as st
 
+from lychgate_conformance.powercut.cuts import Cut, Replayer
 from lychgate_conformance.powercut.fix import blame
 from lychgate_conformance.powercut.listing import Listing
 from lychgate_conformance.powercut.micro_ops import ROOT, Recorder, Scope
 from lychgate_conformance.powercut.models import PORTABLE, Model
 from lychgate_conformance.powercut.paths import dirty_units
-from lychgate_conformance.powercut.replay import Cut, Replayer
 from lychgate_conformance.powercut.state import CrashState, cached_state, crash_state_of
 from lychgate_conformance.powercut.timeline import MissingSync, Timeline
 from model_tests.conformance.crash.brute_force import brute

@@ -17,7 +17,7 @@ import pytest
 
 from lychgate_conformance.crash_tester.record import ProgramRun, run_command
 from lychgate_conformance.errors import NotTested
-from lychgate_conformance.powercut.replay import Cut
+from lychgate_conformance.powercut.cuts import Cut
 from model_tests.harness.needs import needs_injector, needs_strace
 
 pytestmark = needs_strace

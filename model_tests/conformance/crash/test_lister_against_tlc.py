@@ -18,11 +18,11 @@ from typing import Any
 
 import pytest
 
+from lychgate_conformance.powercut.cuts import Replayer
 from lychgate_conformance.powercut.listing import Listing
 from lychgate_conformance.powercut.micro_ops import BLOCK_BYTES, ROOT, Recorder, Scope
 from lychgate_conformance.powercut.models import PORTABLE, VERDICT_MODELS, Model
 from lychgate_conformance.powercut.paths import dirty_units
-from lychgate_conformance.powercut.replay import Replayer
 from lychgate_conformance.powercut.state import CrashState, crash_state_of
 from lychgate_conformance.powercut.timeline import Timeline
 from lychgate_tools.tlc import toolchain

@@ -17,7 +17,7 @@ from lychgate_conformance import Options, Target, run
 from lychgate_conformance.contract.scenario import scenario
 from lychgate_conformance.errors import UsageError
 from lychgate_conformance.execution.injector import Action
-from lychgate_conformance.execution.runner import run_scenario
+from lychgate_conformance.execution.running import run_scenario
 from lychgate_conformance.mutants import catalogue
 from lychgate_conformance.report.data import as_json
 from lychgate_conformance.report.text import as_text

@@ -12,8 +12,8 @@ from lychgate_conformance.execution.deadline import Deadline
 from lychgate_conformance.execution.foreign import ForeignTasks
 from lychgate_conformance.execution.target import BackendUnderTest
 from lychgate_conformance.prose import counted
+from lychgate_conformance.search.kept_files import replay
 from lychgate_conformance.search.pool import in_processes
-from lychgate_conformance.search.replay import replay
 from lychgate_conformance.search.schedule import OnFinding, OnProgress
 from lychgate_conformance.trials import budget
 from lychgate_conformance.trials.diagnose import diagnose

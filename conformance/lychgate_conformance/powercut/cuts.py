@@ -1,4 +1,4 @@
-"""The replay of a recorded run, which builds the files that one power cut leaves.
+"""A power cut in a recorded run, and the `Replayer`, which builds the files that it leaves.
 
 A `Cut` describes a crash state in a few numbers: the moment, and the changes that are lost. Nothing
 is built until somebody asks for a path or for all files, and states share the bytes of the files
