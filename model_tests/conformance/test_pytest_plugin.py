@@ -32,8 +32,8 @@ def test_loading_it_imports_pytest_and_the_standard_library_only() -> None:
     done = subprocess.run(
         [sys.executable, "-S", "-c", script], env=env, capture_output=True, text=True
     )
-    wanted = "['lychgate_conformance'] ['lychgate_conformance', 'lychgate_conformance.plugin']"
-    assert done.stdout.strip() == wanted, done.stderr
+    ours = [f"lychgate_conformance{name}" for name in ("", ".arguments", ".plugin")]
+    assert done.stdout.strip() == f"['lychgate_conformance'] {ours}", done.stderr
 
 
 def test_it_is_inert_without_its_option(project: Path) -> None:
