@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Iterator
 from concurrent.futures import Future
 from contextlib import closing, contextmanager, suppress
-from functools import wraps
+from functools import partial, wraps
 from typing import Any
 
 import pytest
@@ -377,6 +378,78 @@ def test_an_awaitable_with_another_coroutine_is_not_awaited():
 
     assert dead_tasks(work, is_async=True, time_limit=5) == []
     other.close()
+
+
+RETRY_ONCE = {"max_retries": 1, "retry_in": {Exception: 0}}
+
+
+@pytest.fixture
+def other_loop():
+    with closing(asyncio.new_event_loop()) as loop:
+        thread = threading.Thread(target=loop.run_forever)
+        thread.start()
+        yield loop
+        loop.call_soon_threadsafe(loop.stop)
+        thread.join()
+
+
+@EACH_QUEUE
+def test_a_job_that_cannot_be_awaited_here_is_not_started_again(is_async, other_loop):
+    jobs = []
+
+    @wraps(coroutine)
+    def start():
+        jobs.append(other_loop.create_future())
+        return OnlyAwaitable(jobs[-1])
+
+    [dead] = dead_tasks(start, is_async, **RETRY_ONCE)
+    assert (dead.error_class, len(jobs)) == ("lychgate.UnrunnableResult", 1)
+    assert "different loop" in dead.error_message and "return None" in dead.error_message
+
+
+class CircuitOpen(RuntimeError):
+    pass
+
+
+@EACH_QUEUE
+@pytest.mark.parametrize("error", [ConnectionRefusedError, CircuitOpen])
+def test_a_lazy_awaitable_that_fails_before_the_work_keeps_its_retries(is_async, error):
+    async def connect():
+        raise error
+
+    [dead] = dead_tasks(wraps(coroutine)(lambda: OnlyAwaitable(connect())), is_async, **RETRY_ONCE)
+    assert dead.attempts == 2
+
+
+@EACH_QUEUE
+@pytest.mark.parametrize("bind", [native, partial])
+@pytest.mark.parametrize("is_replaced", [False, True])
+def test_a_runtime_error_of_the_task_itself_keeps_its_retries(is_async, bind, is_replaced):
+    async def work():
+        raise RuntimeError
+
+    async def in_session():
+        try:
+            await work()
+        except RuntimeError as error:
+            if is_replaced:
+                raise RuntimeError("rolled back") from error
+            raise
+
+    function = wraps(bind(work))(lambda: OnlyAwaitable(in_session()))
+    [dead] = dead_tasks(function, is_async, **RETRY_ONCE)
+    assert dead.attempts == 2
+
+
+def test_the_wait_for_a_job_of_another_loop_ends_with_that_job(other_loop):
+    finished = asyncio.Event()
+
+    async def wait():
+        other_loop.call_soon_threadsafe(other_loop.call_later, 0.05, finished.set)
+        await finished.wait()
+
+    assert dead_tasks(wraps(coroutine)(lambda: OnlyAwaitable(wait())), is_async=False) == []
+    assert finished.is_set()
 
 
 # --- futures --------------------------------------------------------------------------------------
