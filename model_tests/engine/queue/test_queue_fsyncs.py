@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import shutil
 import threading
+from collections import Counter
 from contextlib import closing
 
 import pytest
@@ -119,6 +120,30 @@ def test_a_next_task_without_room_does_not_hold_up_the_outcome(tmp_path, store):
         with pytest.raises(StorageError):
             store.finish_and_claim(first, Done())
     assert after_a_kill(tmp_path) == {"b": False, "c": False}
+
+
+@pytest.mark.parametrize("fails", [False, True])
+def test_a_failed_claim_after_a_stored_outcome_is_no_lost_claim(tmp_path, fails):
+    tasks, errors = Registry(), []
+
+    @tasks.task(name="work", max_retries=0)
+    def work():
+        errors.append(OSError(errno.EMFILE, "injected"))
+        assert not fails
+
+    class Exhausted(Disk):
+        def add_task(self, task, publish_at=None, task_id=None):
+            if errors:
+                raise errors.pop()
+            return super().add_task(task, publish_at, task_id)
+
+    with Queue(Exhausted(tmp_path), Limits(concurrency=1), registry=tasks) as queue:
+        queue.enqueue(work)
+        queue.enqueue(work)
+        queue.run(until_idle=True)
+        stats = Counter(queue.stats())
+    assert (stats["queue_store_errors"], stats["queue_claims_lost"]) == (1, 0)
+    assert stats["queue_dead_lettered"] == 2 * fails
 
 
 def test_an_outcome_does_not_wait_for_the_adoption_of_another_thread(tmp_path):
