@@ -77,7 +77,7 @@ _REMEDIES = {
     _errno.EDQUOT: "raise the quota or free space and call again",
     _errno.EMFILE: "raise the limit of open files (ulimit -n) and call again",
     _errno.ENFILE: "raise the system's limit of open files and call again",
-    _errno.EACCES: "give this user access to the path and call again",
+    _errno.EACCES: "give this user access to the path (chown -R for its own store) and call again",
     _errno.EPERM: "remove what another user put there, or give it to this user (chown)",
     _errno.EROFS: "make the file system writable and call again",
     _errno.EIO: "look for a failed device in the kernel log; acknowledged records are kept",

@@ -147,6 +147,37 @@ def test_a_store_that_root_has_created_for_a_group_serves_a_member(home):
     assert adopt(store, SERVICE) == ["own"]
 
 
+@pytest.mark.parametrize(
+    ("file_mode", "directory_mode", "owner"),
+    [(0o660, 0o770, SERVICE), (0o664, 0o755, SERVICE), (0o600, 0o770, ROOT), (0o660, 0o1770, ROOT)],
+)
+def test_root_that_was_first_gives_its_log_to_the_owner_of_a_shared_directory(
+    home, file_mode, directory_mode, owner
+):
+    store = home / "store"
+    assert adopt(store, ROOT) == []
+    share_with_group(store)
+    os.chown(store, SERVICE, -1)
+    store.chmod(directory_mode)
+    (store / LIVE).chmod(file_mode)
+
+    add(store, ROOT, "added")
+    [log] = store.glob("deferred-0-*")
+    assert (log.stat().st_uid, log.stat().st_mode & 0o777) == (owner, 0o600)
+    assert adopt(store, owner) == ["added"]
+
+
+def test_root_that_was_first_is_not_refused_if_it_cannot_give_its_log_away(home, monkeypatch):
+    store = home / "store"
+    assert adopt(store, ROOT) == []
+    share_with_group(store)
+    os.chown(store, SERVICE, -1)
+    monkeypatch.setattr(os, "fchown", refuse)
+
+    add(store, ROOT, "added")
+    assert adopt(store, ROOT) == ["added"]
+
+
 def test_a_link_names_the_owner_of_a_directory_that_root_shares(home):
     store, volume = home / "store", home / "volume"
     assert adopt(store, ROOT) == []

@@ -2,7 +2,8 @@
 
 A log has mode 0600, so only its owner and root can adopt its tasks. If root enqueues a task in the
 store of a service, or runs its worker by hand, it therefore gives its log to the owner of the
-dead-letter file. SQLite does the same for its own log.
+dead-letter file. SQLite does the same for its own log. If that file is root's own, and others may
+write it, the log goes to the owner of the directory.
 """
 
 from __future__ import annotations
