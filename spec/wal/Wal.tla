@@ -6,10 +6,10 @@
 (* worker has all its tasks in memory, so it recovers from every error in  *)
 (* the same way: it writes them to a new file.                             *)
 (*                                                                         *)
-(* The code is core/wal.py, and test_wal.py checks that Disk takes these   *)
-(* steps.  A step includes the reads and closes that follow its system     *)
-(* call.  README.md says why that is sound, and what this module leaves    *)
-(* out.                                                                    *)
+(* The code is lychgate_core/wal.py, and test_wal.py checks that Disk      *)
+(* takes these steps.  A step includes the reads and closes that follow    *)
+(* its system call.  README.md says why that is sound, and what this       *)
+(* module leaves out.                                                      *)
 (***************************************************************************)
 EXTENDS Naturals, Sequences
 CONSTANTS Workers, Tasks,
