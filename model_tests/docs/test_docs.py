@@ -3,7 +3,7 @@
 The tests treat the code blocks of a page as follows:
 * A `python` block runs as a program of its own. The blocks of one test share a directory.
 * A block that follows the words "Save this as `NAME`:" becomes a file of that directory, and a
-  `diff` block edits the one file there that has its old lines.
+  `diff` block edits the one file there that has its old lines. A line `...` divides its hunks.
 * In a `console` block, each line that begins with `$` runs. The lines after it must appear in its
   output, in order. `...` matches any text, and a number matches any number.
 * A block that the tests cannot run follows the comment `<!-- not run by the tests: why -->`. A
@@ -12,6 +12,7 @@ The tests treat the code blocks of a page as follows:
 
 from __future__ import annotations
 
+import ast
 import inspect
 import os
 import re
@@ -40,6 +41,7 @@ FENCE = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 NOT_RUN = re.compile(r"<!-- not run by the tests: [^>]{5,} -->\s*\Z")
 NOT_RUN_LINE = re.compile(r"# not run by the tests: .{5,}")
 SAVE_AS = re.compile(r"Save this as `([\w.]+)`:\s*\Z")
+BETWEEN_HUNKS = re.compile(r"^ \.\.\.\n", re.MULTILINE)
 EXIT = re.compile(r"# exit (\d)$")
 
 
@@ -140,17 +142,12 @@ def own_tmpdir(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.Mon
 @pytest.mark.parametrize("example", list(_examples()))
 def test_every_block_runs(example: list[Block], tmp_path: Path) -> None:
     """The examples in the pages work as shown (D2, D5, U1)."""
-    files = _copy_from_checkout(example[0].page, tmp_path) if example else set()
+    files = _starting_files(example[0].page, tmp_path) if example else set()
     for block in example:
         assert block.kind in KINDS, f"line {block.line} begins a block of an unknown kind"
         if not block.is_run:
             continue
-        if block.file_name is not None:
-            saved_file = tmp_path / block.file_name
-            saved_file.write_text(block.text, encoding="utf-8")
-            files.add(saved_file)
-        if block.kind == "diff":
-            _apply_diff(block, files)
+        _edit_files(block, files, tmp_path)
         if block.kind == "python":
             _run_python(block, tmp_path)
         if block.kind == "console":
@@ -159,20 +156,33 @@ def test_every_block_runs(example: list[Block], tmp_path: Path) -> None:
                     _run_command(block, command, expected, tmp_path)
 
 
-def _copy_from_checkout(page: Path, directory: Path) -> set[Path]:
-    """Provide the files of the checkout that a page uses, and return those that it may edit."""
+def _starting_files(page: Path, directory: Path) -> set[Path]:
+    """Provide the files with which a page begins, and return those that it may edit."""
     if page.name == "quickstart.md":
         shutil.copytree(ROOT / "spec", directory / "spec")
         return {directory / "spec" / "DeadLetter.tla"}
+    if page.name == "five-protocols.md":
+        return {_final_store("file-store.md", directory)}
     if page.name == "own-design.md":
         shutil.copy(ROOT / "spec" / "FileSystem.tla", directory)
     return set()
 
 
-def _apply_diff(block: Block, files: set[Path]) -> None:
+def _edit_files(block: Block, files: set[Path], directory: Path) -> None:
+    """Save or apply a block if the page tells the reader to. A new file joins `files`."""
+    if block.file_name is not None:
+        saved_file = directory / block.file_name
+        saved_file.write_text(block.text, encoding="utf-8")
+        files.add(saved_file)
+    if block.kind == "diff":
+        for hunk in BETWEEN_HUNKS.split(block.text):
+            _apply_hunk(block, hunk, files)
+
+
+def _apply_hunk(block: Block, hunk: str, files: set[Path]) -> None:
     old = ""
     new = ""
-    for line in block.text.splitlines(keepends=True):
+    for line in hunk.splitlines(keepends=True):
         if not line.startswith("+"):
             old += line[1:]
         if not line.startswith("-"):
@@ -183,6 +193,17 @@ def _apply_diff(block: Block, files: set[Path]) -> None:
     [file] = fitting
     text = file.read_text(encoding="utf-8")
     file.write_text(text.replace(old, new), encoding="utf-8")
+
+
+def _final_store(tutorial: str, directory: Path) -> Path:
+    """Make the edits of a tutorial without running its commands, and return its one file."""
+    page = ROOT / "docs" / "tutorials" / tutorial
+    files = _starting_files(page, directory)
+    for block in blocks(page):
+        if block.is_run:
+            _edit_files(block, files, directory)
+    [store] = files
+    return store
 
 
 def _run_python(block: Block, directory: Path) -> None:
@@ -314,7 +335,9 @@ def test_the_guide_for_authors_quotes_the_contract() -> None:
 
 
 def test_the_readme_quotes_one_protocol_from_the_specification_and_the_code() -> None:
-    tla, python, *_ = blocks(ROOT / "README.md")
+    readme = blocks(ROOT / "README.md")
+    [tla] = [block for block in readme if block.kind == "tla"]
+    [python] = [block for block in readme if block.kind == "python" and not block.is_run]
     assert f"\n{tla.text}" in (ROOT / "spec" / "DeadLetter.tla").read_text(encoding="utf-8")
 
     lines = [line.strip() for line in inspect.getsource(DeadLetters).splitlines()]
@@ -322,6 +345,37 @@ def test_the_readme_quotes_one_protocol_from_the_specification_and_the_code() ->
     assert f"\n{python.text}" in statements
 
     assert re.findall(r'"(\w+)"', tla.text) == ["Copy", *re.findall(r"# (\w+)", python.text)]
+
+
+def _behaviour(module: Path) -> str:
+    """Return the code of a module without its imports, annotations, docstrings and comments."""
+    tree = ast.parse(module.read_text(encoding="utf-8"))
+    tree.body = [node for node in tree.body if isinstance(node, ast.FunctionDef | ast.ClassDef)]
+    for node in ast.walk(tree):
+        if isinstance(node, ast.FunctionDef | ast.ClassDef) and ast.get_docstring(node):
+            del node.body[0]
+        if isinstance(node, ast.FunctionDef):
+            node.returns = None
+        if isinstance(node, ast.arg):
+            node.annotation = None
+    return ast.unparse(tree)
+
+
+def test_the_tutorial_on_the_five_protocols_builds_the_example(tmp_path: Path) -> None:
+    built = _final_store("five-protocols.md", tmp_path)
+    assert _behaviour(built) == _behaviour(ROOT / "conformance/examples/five_protocols.py")
+
+
+def test_the_tutorial_on_the_five_protocols_quotes_the_specification_and_the_code() -> None:
+    specification = (ROOT / "spec" / "DeadLetter.tla").read_text(encoding="utf-8")
+    paragraphs = re.findall(r"(?m)^In lychgate, .*", _text("tutorials/five-protocols.md"))
+    assert len(paragraphs) == 5
+    for paragraph in paragraphs:
+        steps = re.findall(r"`([A-Z]\w+)`", paragraph)
+        assert steps and all(f"\n{step}(p) " in specification for step in steps), paragraph
+
+        [(line, path)] = re.findall(r"line `([^`]+)` in \[[^]]+\]\(([^)]+)\)", paragraph)
+        assert line in _text(f"tutorials/{path}")
 
 
 def _counters() -> set[str]:
