@@ -13,7 +13,7 @@ from lychgate_dev.bench.measure import compare
 from lychgate_dev.cli import main as dev
 from lychgate_tools.sql_server import PostgresServer
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.weekly]
 
 
 def _side(name: str, log: list[str], seconds: float) -> Callable[[], float]:

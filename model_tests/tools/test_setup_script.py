@@ -21,7 +21,7 @@ from model_tests.engine.delivery import delivery_damage
 from model_tests.harness.mounts import mounted_tmpfs
 from model_tests.harness.paths import ROOT
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.weekly]
 
 TOOLS = (
     "bash",
@@ -282,6 +282,7 @@ def _test(place: Path, words: list[str], **variables: str) -> tuple[int, list[st
         (["lock"], "not slow", "-k lock"),
         (["lock", "-x"], "not slow", "-k lock -x"),
         (["--all", "lock or wal"], "(slow or not slow)", "-k lock or wal"),
+        (["--slow", "lock"], "slow", "-k lock"),
         (["go"], "not slow", "-k go"),  # A file has this name, as a folder is called `spec`.
         (["model_tests/sql"], "not slow", "model_tests/sql"),
         (["go.py::test_it"], "not slow", "go.py::test_it"),
@@ -415,9 +416,10 @@ def test_the_verdict_names_a_linter_that_fails(place: Path, tool: str) -> None:
     assert lines[-1].startswith(f"FAILED: {tool.split()[0]}")
 
 
-def test_the_quick_profile_of_ci_keeps_the_linters(place: Path) -> None:
-    code, lines = _ending(place, "--all", "--hypothesis-profile=quick", FAILS="mypy")
-    assert (code, lines[-1]) == (1, "FAILED: mypy (no test was run)")
+def test_ci_learns_which_tests_were_skipped(place: Path) -> None:
+    skipped = place / "skipped"
+    _ending(place, "passes or skips_", LYCHGATE_SKIPPED=str(skipped))
+    assert skipped.read_text() == "test_it.py::test_skips_later\ntest_it.py::test_skips_ruby\n"
 
 
 def test_a_skip_fails_ci_and_each_reason_gets_one_line(place: Path) -> None:

@@ -25,7 +25,7 @@ from lychgate_dev.real_disks.blocklog import (
 from lychgate_dev.real_disks.explore import Exploration
 from lychgate_dev.real_disks.fuse import BlockServer
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.weekly]
 
 
 def block(number: int, letter: str) -> Write:

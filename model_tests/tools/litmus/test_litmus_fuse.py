@@ -10,7 +10,7 @@ import pytest
 from lychgate_dev.real_disks.blocklog import BLOCK_BYTES, Flush, Mark, Write
 from lychgate_dev.real_disks.fuse import OLD, BlockServer
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.weekly]
 
 READ, WRITE, FSYNC, INIT, OPEN, GETATTR, FORGET, LOOKUP = 15, 16, 20, 26, 14, 3, 2, 1
 SIZE = 16 * BLOCK_BYTES

@@ -25,7 +25,7 @@ from lychgate_tools.litmus.program import (
 )
 from lychgate_tools.litmus.programs import LITMUS, read
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.weekly]
 
 EXT4, XFS, BTRFS = "ext4", "xfs", "btrfs"
 CASES = [

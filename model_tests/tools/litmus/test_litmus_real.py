@@ -83,6 +83,7 @@ def test_real_states_are_in_their_models(
     assert list(tmp_path.iterdir()) == [] and loops_on(str(tmp_path)) == []
 
 
+@pytest.mark.weekly
 @pytest.mark.parametrize("system", possible[:1])
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGKILL])
 def test_nothing_is_left_when_it_is_ended(
@@ -119,6 +120,7 @@ def test_nothing_is_left_when_it_is_ended(
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.weekly
 @pytest.mark.parametrize("system", possible[:1])
 def test_nothing_is_left_when_the_driver_is_killed(
     system: FileSystem, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
