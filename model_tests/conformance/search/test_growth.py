@@ -13,15 +13,18 @@ from pathlib import Path
 
 import pytest
 
-from lychgate_conformance import Options, Target, run
+from lychgate_conformance import Kind, Options, Target, Verdict, run
 from lychgate_conformance.contract.scenario import scenario
 from lychgate_conformance.errors import UsageError
 from lychgate_conformance.execution.injector import Action
 from lychgate_conformance.execution.running import run_scenario
 from lychgate_conformance.mutants import catalogue
 from lychgate_conformance.report.data import as_json
+from lychgate_conformance.report.result import guarantees
 from lychgate_conformance.report.text import as_text
+from lychgate_conformance.search.explore import begin, explore
 from lychgate_conformance.suite import opened
+from lychgate_conformance.sweeps.scenarios import ScenarioSweep
 from lychgate_selftest.stores.segments import SEGMENT_BYTES, SEGMENTS_MAX, Segments
 from model_tests.conformance import small_stores
 from model_tests.harness.needs import needs_injector
@@ -61,6 +64,28 @@ def test_a_compaction_that_does_not_repeat_is_not_tested(tmp_path: Path) -> None
     report = run(Target(CompactsOnce), Options(["kill"], "growth-tasks"))
     assert report.exit_code == 2
     assert any("could not interrupt the compaction" in one.reason for one in report.guarantees)
+
+
+@pytest.mark.parametrize(("hits", "verdict"), [(0, Verdict.NOT_TESTED), (1, Verdict.PASSED)])
+def test_a_kind_needs_one_sweep_that_meets_the_compaction(hits: int, verdict: Verdict) -> None:
+    """The search has seen `done` delete a file, which now happens in none or one of two sweeps."""
+    options = Options(["kill"])
+    deletion = frozenset([frozenset([Action.DELETE]), frozenset([Action.SYNC])])
+    texts = ["task:a | done:a |"] * hits + ["| task:a |"] * (2 - hits)
+
+    results = []
+    with opened(Target(small_stores.Folder)) as backend:
+        for number, text in enumerate(texts):
+            name = f"growth-tasks-{number}"
+            sweep = ScenarioSweep(Kind.KILL, name, scenario(text), compaction=deletion)
+            result = begin(backend, sweep, options)
+            while not result.is_judged:
+                result = explore(backend, result, lambda _: None, options)
+            results.append(result)
+
+    _, kill, *_ = guarantees(backend.capabilities, options, results, is_out_of_time=True)
+    assert kill.verdict is verdict
+    assert ("could not interrupt the compaction" in kill.reason) == (hits == 0)
 
 
 @pytest.mark.slow
