@@ -19,7 +19,7 @@ from lychgate_conformance.report.data import as_json
 from lychgate_conformance.report.finding_text import finding_text
 from lychgate_conformance.suite import Interrupted
 from model_tests.conformance.inner_pytest import run_pytest
-from model_tests.conformance.job_table import ListsTwice
+from model_tests.conformance.job_table import JobTable, ListsTwice
 from model_tests.conformance.small_stores import Dies, Folder, ForgetsTheDirectory, KeepsRemoved
 from model_tests.harness.needs import needs_injector, needs_strace
 from model_tests.harness.programs import main
@@ -146,6 +146,20 @@ def test_the_calls_of_threads_are_kept_and_replayed(tmp_path: Path) -> None:
     target = Target(ForMainThread, {"multi_thread": True})
     _, folder = kept(target, Options(["threads"]), tmp_path)
     assert "caller 2: " in (folder / "history.txt").read_text() and (folder / "files").is_dir()
+
+
+@needs_injector
+def test_overlapping_calls_of_threads_keep_their_results_and_the_mark(tmp_path: Path) -> None:
+    class ClaimsOnlyInMainThread(JobTable):
+        def pending_tasks(self) -> Any:
+            if threading.current_thread() is not threading.main_thread():
+                raise RuntimeError("this connection belongs to another thread")
+            return super().pending_tasks()
+
+    target = Target(ClaimsOnlyInMainThread, {"multi_thread": True})
+    _, folder = kept(target, Options(["threads"], fail_fast=True), tmp_path)
+    history = (folder / "history.txt").read_text()
+    assert "<-" in history and "in progress" not in history
 
 
 def test_a_finding_that_does_not_recur_keeps_its_history_but_no_files(tmp_path: Path) -> None:

@@ -110,6 +110,20 @@ def test_a_server_whose_data_is_elsewhere_gets_a_message_and_no_diagnosis(
 
 
 @pytest.mark.slow
+@needs_strace
+@needs_beanstalkd
+def test_a_server_that_refuses_a_crash_state_shows_its_reason(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    """This one refuses all files that have a task, and its last line does not say why."""
+    refusal = "grep -qs pad $0/binlog.* && echo run the repair tool && echo shut down && exit 1"
+    command = f"sh -c '{refusal}; exec beanstalkd -l unix:$1 -b $0 -f0' {{dir}} {{socket}}"
+    words = ["--server", command, "--only", "power-cut", "--scenario", "| task:a |", "--fail-fast"]
+    assert main(["conform", f"{servers.__name__}:BeanstalkdAlways", *words]) == 1
+    assert "server: run the repair tool" in capsys.readouterr().out
+
+
+@pytest.mark.slow
 def test_pytest_starts_the_server(tmp_path: Path) -> None:
     words = ["--lychgate-backend=disk", "-k", "calls", "--lychgate-server=false {dir} {port}"]
     assert "` did not start" in run_pytest(tmp_path, *words).stdout

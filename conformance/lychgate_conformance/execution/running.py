@@ -14,6 +14,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
+from lychgate.log import escaped
 from lychgate_conformance.contract.linearizability import Violation
 from lychgate_conformance.contract.scenario import Scenario
 from lychgate_conformance.errors import AdapterError, NotTested
@@ -92,7 +93,9 @@ def running(
         try:
             with ExitStack() as server_stack:
                 if server is not None:
-                    server_stack.enter_context(_serving(backend, server, traces, is_recovery))
+                    server_stack.enter_context(
+                        _serving(backend, server, runner.run, traces, is_recovery)
+                    )
                 yield runner
                 runner.finish()
         except Violation as violation:
@@ -111,7 +114,7 @@ def running(
 
 @contextmanager
 def _serving(
-    backend: BackendUnderTest, server: ServerPlace, traces: Path | None, is_recovery: bool
+    backend: BackendUnderTest, server: ServerPlace, run: Run, traces: Path | None, is_recovery: bool
 ) -> Iterator[None]:
     """Run the server on its directory during the block, under strace if the run is recorded."""
     tracer = []
@@ -123,7 +126,9 @@ def _serving(
         problem = server.wait_until(lambda: readiness_error(backend))
         if problem and not is_recovery:
             raise server.start_error(problem)
-        yield  # In a recovery, the first call now fails in the same way, which becomes a finding.
+        if problem:  # The first call now fails too, but only the server knows why.
+            run.server_output = tuple(map(escaped, server.last_output()))
+        yield
     finally:
         stop_problem = server.stop()
     if stop_problem and not is_recovery:

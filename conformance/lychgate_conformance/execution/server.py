@@ -37,6 +37,9 @@ from lychgate_conformance.passwords import (
 _SUPERVISOR = Path(__file__).with_name("supervisor.py")
 START_LIMIT_S = 60.0
 _STOP_LIMIT_S = 20.0
+_OUTPUT_LINES_MAX = 5
+"""A server that refuses to start often gives its reason, and then reports its shutdown."""
+_OUTPUT_COLUMNS_MAX = 300
 _POLL_S = 0.01
 _RESTART_LIMIT_S = 10.0
 """The time limit for a restart, to which ten times the slowest earlier start is added."""
@@ -206,13 +209,16 @@ class ServerPlace:
             client.settimeout(1.0)
             return client.connect_ex(self._socket if is_unix else ("127.0.0.1", self._port)) == 0
 
-    def _last_log_line(self) -> str:
+    def last_output(self) -> list[str]:
+        """Return the last lines that the server has printed, without any password."""
         log = (self.base / "log").read_text(errors="replace")
-        lines = log.strip().splitlines()
-        if not lines:
-            return ""
-        shown = self.command.shown(lines[-1])  # After the cut, a part of a password could show.
-        return f"; its last line of output: {shown[:300]!a}"
+        lines = log.strip().splitlines()[-_OUTPUT_LINES_MAX:]
+        # We hide first, because after the cut, a part of a password could show.
+        return [self.command.shown(line)[:_OUTPUT_COLUMNS_MAX] for line in lines]
+
+    def _last_log_line(self) -> str:
+        lines = self.last_output()
+        return f"; its last line of output: {lines[-1]!a}" if lines else ""
 
     def stop(self) -> str:
         """Stop the server and all that it has started. Return what went wrong, or ""."""

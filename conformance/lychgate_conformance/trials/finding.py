@@ -72,6 +72,7 @@ class Trigger(enum.Enum):
     LOST_UNLINK = "unsynced removal of {file}"
     LOST_RENAME = "unsynced rename to {file}"
     LOST_DIRECTORY = "unsynced parent directory"
+    UNKNOWN = "cause unknown"  # The time limit has ended the search for it.
 
 
 @dataclass(frozen=True)
@@ -234,7 +235,7 @@ class Finding:
     needs_page_end: bool = False
     """Whether the example assumes that a record whose fsync has failed ends at a page boundary."""
     stderr: tuple[str, ...] = ()
-    """The last lines on the standard error of a worker that has died."""
+    """The last lines of a worker that has died, and of a server that has not started again."""
     faults: tuple[Kind, ...] = ()
     """The kills and errors in the example, from its first injected fault on, without `crashes`."""
     recheck: str = ""
