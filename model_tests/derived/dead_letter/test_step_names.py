@@ -18,6 +18,7 @@ PLACES = (  # Each row has some files, a pattern that one must contain, and what
     (MODULE, r"\\/ {step}\(p\)", "a case of Step"),
     ("spec/dead-letters/DeadLetterOnDisk.tla", r"\\/ Disk{step}\(", "a case of DiskNext"),
     ("model_tests/derived/proofs/dead_letter_proof.py", '"{step}":', "its translation"),
+    ("model_tests/derived/proofs/Assumed.tla", r"\\/ {step}\(p\)", "a case of Runs"),
     (f"{MACHINE}/test_dead_letter.py", r"def {rule}\(", "a rule"),
     (f"{MACHINE}/support/steps.py", '"{step}"', "its first system call"),
     ("tools/lychgate_tools/traces/from_dead_letter.py", '"{step}":', "a phrase in _DOES"),
