@@ -137,6 +137,24 @@ socket.send_fds(client, [line], [1])
             _run(tmp_path, program)
 
 
+def test_a_report_is_quoted_as_the_user_saw_it(tmp_path: Path) -> None:
+    """A checker still gets the text that was overwritten, because that may be a report too."""
+    seen_of = {
+        "\r\x1b[Kstep 1\r\x1b[Kstep 2\r\x1b[Ksaved": "saved",
+        "50%\x1b[2K\x1b[1Gsaved\r": "saved",
+        "saving |\b/\bdone": "saving done",
+        "saving 10%\x1b[3Ddone": "saving done",
+        "saved\x1b[9G[ok]": "saved   [ok]",
+        "saved\r     \r": "saved     ",
+    }
+    output = "".join(f"{line}\n" for line in seen_of)
+    run = _run(tmp_path, f"os.write(1, {output.encode()!r})")
+
+    moments = [printed.at + 1 for printed in run.recording.output_lines]
+    assert [run.last_report(at) for at in moments] == list(seen_of.values())
+    assert run.reports(moments[0]) == ("step 1step 2saved",)
+
+
 def test_no_terminal_code_hides_a_report(tmp_path: Path) -> None:
     codes = [
         *("\x1b[?1h\x1b=", "\x1b(B\x1b[m", "\x1b7", "\ufeff"),
