@@ -116,6 +116,22 @@ def test_a_trace_that_ends_in_an_error_names_no_violation(model: str) -> None:
     assert error in text and "violated" not in text
 
 
+def test_a_step_has_its_arguments_unless_they_only_repeat_its_actor() -> None:
+    """Only a recent TLC prints them, so we write the verdict."""
+    states = (
+        _state("Initial predicate", "pc = [w1 |-> 0, w2 |-> 0]"),
+        TraceState("Lock", "", parse_state("pc = [w1 |-> 1, w2 |-> 0]"), '("w1")'),
+        TraceState("Claim", "", parse_state("pc = [w1 |-> 2, w2 |-> 0]"), '("w1",t2)'),
+        TraceState("Expire", "", parse_state("pc = [w1 |-> 0, w2 |-> 1]"), "(t2)"),
+    )
+    verdict = TlcVerdict(
+        "violates", "Ends", trace=states, loop_to=1, loop_action="Wake", loop_arguments="(w2)"
+    )
+    text = _drawn("AtomicReplace", verdict)
+    for name in ("w1: Lock ", 'w1: Claim("w1",t2)', "Expire(t2)", "Wake(w2) loops back"):
+        assert name in text
+
+
 def test_a_file_that_never_changes_is_drawn() -> None:
     """The index is deleted. Only the rows that stay behind explain why that is a bug."""
     empty = "[mem |-> <<>>, disk |-> {<< <<>> >>}]"

@@ -194,7 +194,7 @@ def test_nested_and_cut_off_messages() -> None:
     assert (got.kind, got.detail) == ("config", "at line 3")
 
 
-def test_coverage_adds_up_the_parts_of_an_action_in_the_last_table() -> None:
+def test_coverage_has_the_rows_of_the_last_table() -> None:
     def table(*rows: tuple[str, str]) -> str:
         text = "@!@!@STARTMSG 2201:0 @!@!@\nThe coverage statistics\n@!@!@ENDMSG 2201 @!@!@\n"
         for action, rest in rows:
@@ -203,8 +203,12 @@ def test_coverage_adds_up_the_parts_of_an_action_in_the_last_table() -> None:
         return text
 
     last = table(("Try", ">: 1:2"), ("Try", " (4 7 5 39)>: 0:6"), ("Kill", ">: 0:0"))
-    found = verdict(table(("Try", ">: 1:1")) + COMPLETED + last + STATS).coverage
-    assert dict(found) == {("Lock", "Try"): 8, ("Lock", "Kill"): 0}
+    found = verdict(table(("Try", ">: 1:1")) + COMPLETED + last + STATS).coverage_rows
+    assert [(row.name, row.part, row.steps) for row in found] == [
+        ("Try", (), 2),
+        ("Try", (4, 7, 5, 39), 6),
+        ("Kill", (), 0),
+    ]
 
 
 def test_progress_is_reported_while_it_runs() -> None:
@@ -224,6 +228,11 @@ def test_a_newer_tlc_prints_the_arguments_of_an_action(arguments: str) -> None:
     second = SECOND.replace("LockTry", f"LockTry{arguments}")
     _, step = verdict(INVARIANT + FIRST + second + STATS, 12).trace
     assert (step.action, step.module, step.values["n"]) == ("LockTry", "Lock", 1)
+    assert step.arguments == " ".join(arguments.split())
+
+    back = BACK.replace("<B", f"<B{arguments}")
+    found = verdict(INVARIANT + FIRST + second + back + STATS, 12)
+    assert (found.loop_action, found.loop_arguments) == ("B", step.arguments)
 
 
 @pytest.mark.parametrize(

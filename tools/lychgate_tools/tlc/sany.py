@@ -23,6 +23,7 @@ from lychgate_tools.tlc.toolchain import Toolchain, environment
 from lychgate_tools.ui.errors import ExitCode, UserError
 
 CONSTANT, STATE, ACTION, TEMPORAL = range(4)
+AND = ("$ConjList", "\\land")  # These are SANY's names of the bulleted and the infix form.
 _TIMEOUT_S = 600
 # SANY exports the string "\f" as `&#12;`, but XML forbids most control characters.
 _CHARACTER_REFERENCE = re.compile(rb"&(?=#\d+;)")

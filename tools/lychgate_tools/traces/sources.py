@@ -15,7 +15,7 @@ from lychgate_tools.tlc.spec_dir import TlcModel, read
 from lychgate_tools.tlc.spec_text import Source, read_module
 from lychgate_tools.traces.trace import Excerpt
 
-SEQUENCE = r'<<\s*(?:"\w+"[\s,]*)*>>'
+SEQUENCE = r'(?:<<|⟨)\s*(?:"\w+"[\s,]*)*(?:>>|⟩)'
 """The pattern of a sequence of names in TLA+, such as <<"Lock", "Unlock">>."""
 
 _LINES_MAX = 40
@@ -82,7 +82,7 @@ def program(source: Source, module: str, name: str) -> Iterator[str]:
         return
 
     body = source.modules[defining_module].definitions[name].body
-    for part in map(str.strip, body.split("\\o")):
+    for part in map(str.strip, re.split(r"\\o|∘", body)):
         if re.fullmatch(SEQUENCE, part):
             for action in re.findall(r"\w+", part):
                 if source.defining(module, action):
