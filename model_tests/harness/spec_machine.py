@@ -15,7 +15,10 @@ models a protocol again.
 
         @invariant()
         def matches_the_specification(self) -> None:
-            assert self.counter.value() == self.state["count"]
+            self.compare("count", self.counter.value(), self.state["count"])
+
+A failure must show both sides, which a bare `assert` does only under pytest. So use `compare` for a
+variable of the specification, and `expect` for any other value, such as the result of a call.
 
 A specification leaves out what must not matter, such as the size of a record. A machine draws such
 details from `self.random`. `walk.py` runs a machine.
@@ -142,6 +145,13 @@ def load(machine: type[SpecMachine], name: str) -> Model:
 
 def action_of(rule: str) -> str:
     return rule.title().replace("_", "")
+
+
+def expect(real: object, specified: object, mistake: str) -> None:
+    """Fail with the mistake and both values, unless the code has the specified value."""
+    if real == specified:
+        return
+    raise AssertionError(f"{mistake}\n  engine:        {real!r}\n  specification: {specified!r}")
 
 
 class State(Mapping[str, Any]):

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import traceback
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from random import Random
 from typing import NamedTuple
 
@@ -23,6 +23,12 @@ DETOUR_MAX = 30
 STEPS_MAX = 100
 """A path ends this many steps after its first new edge, because long runs get slow."""
 
+SEEDS_MAX = 30
+"""The shortest path to a step that has failed is tried with this many other sets of details."""
+
+SHORTCUTS_MAX = 100
+"""If none of those fails, this many shortcuts are tried on the path that has failed."""
+
 FAILURES = (Exception, pytest.fail.Exception)
 """A machine fails with these. The second comes from `pytest.raises`, and is no `Exception`."""
 
@@ -34,6 +40,7 @@ class Difference(AssertionError):
         lines = [_describe(error), "The steps were:"]
         lines += [f"  {step!r}" for step in steps]
         super().__init__("\n".join(lines))
+        self.mistake = lines[0].partition("\n")[0]  # The values of `expect` follow this line.
         self.steps = steps
         self.__cause__ = error
 
@@ -82,7 +89,34 @@ def _first_difference(
 
     *_, previous, last = found.steps
     shortest = [*model.path_to(previous.target), last]
-    return follow(machine(model), shortest, Random(seed)) or found
+    if shorter := follow(machine(model), shortest, Random(seed)):
+        return shorter
+
+    # The bug may need certain details, such as one error code, which this seed now draws elsewhere.
+    for other_seed in range(SEEDS_MAX):
+        shorter = follow(machine(model), shortest, Random(other_seed))
+        if shorter and shorter.mistake == found.mistake:
+            return shorter
+    return _shortened(machine, model, found, seed)
+
+
+def _shortened(
+    machine: type[SpecMachine], model: Model, found: Difference, seed: int
+) -> Difference:
+    """Replace random parts of a failed path by shorter ones, as long as the same mistake shows."""
+    random = Random(seed)
+    for _ in range(SHORTCUTS_MAX):
+        steps = found.steps
+        states = [model.initial, *(edge.target for edge in steps)]
+        begin, end = sorted(random.choices(range(len(steps)), k=2))
+        shortcut = _path_to_nearest(model, states[begin], states[end].__eq__, end - begin - 1)
+        if shortcut is None or begin == end:
+            continue
+
+        shorter = follow(machine(model), [*steps[:begin], *shortcut, *steps[end:]], Random(seed))
+        if shorter and shorter.mistake == found.mistake:
+            found = shorter
+    return found
 
 
 def follow(
@@ -127,7 +161,7 @@ def _path_through(model: Model, state: int, untried: list[list[Edge]]) -> list[E
     path = model.path_to(state)
     length_max = len(path) + STEPS_MAX
     while len(path) < length_max:
-        detour = _detour(model, state, untried)
+        detour = _path_to_nearest(model, state, lambda near: bool(untried[near]), DETOUR_MAX)
         if detour is None:
             break
         if detour:
@@ -140,14 +174,16 @@ def _path_through(model: Model, state: int, untried: list[list[Edge]]) -> list[E
     return path
 
 
-def _detour(model: Model, state: int, untried: list[list[Edge]]) -> list[Edge] | None:
-    """Return a shortest path to a state that has untried edges, or None if there is none near."""
+def _path_to_nearest(
+    model: Model, state: int, is_goal: Callable[[int], bool], length_max: int
+) -> list[Edge] | None:
+    """Return a shortest path from a state to a goal, or None if that is longer than allowed."""
     shortest_paths: dict[int, list[Edge]] = {state: []}
     found = [state]
     for near in found:  # The list grows meanwhile, which makes this a breadth-first search.
-        if untried[near]:
+        if is_goal(near):
             return shortest_paths[near]
-        if len(shortest_paths[near]) >= DETOUR_MAX:
+        if len(shortest_paths[near]) >= length_max:
             continue
         for edge in model.edges[near]:
             if edge.target not in shortest_paths:

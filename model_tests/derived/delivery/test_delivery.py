@@ -26,7 +26,7 @@ from lychgate_core.lock import clean_flag
 from model_tests.derived.delivery.support.system import REASONS, System, file_name
 from model_tests.harness.host import STORE, any_errno
 from model_tests.harness.profiles import scaled
-from model_tests.harness.spec_machine import SpecMachine, State, action, load
+from model_tests.harness.spec_machine import SpecMachine, State, action, expect, load
 from model_tests.harness.walk import run_examples, walk_every_edge
 
 READING = ("ListQueue", "ReadMeta", "ReadSegment")
@@ -221,8 +221,8 @@ class Delivery(SpecMachine):
     def files_match(self) -> None:
         files = self.system.host.files()
         is_clean = files.pop(LOCK, None) == clean_flag(self.system.host.machine.boot)
-        assert is_clean == (self.state["flag"] == "clean"), "the dirty flag differs"
-        assert files == self._specified_files(), f"the files are {files}"
+        expect(is_clean, self.state["flag"] == "clean", "the dirty flag differs")
+        expect(files, self._specified_files(), "the files are wrong")
 
     @invariant()
     def poisoned_matches(self) -> None:
@@ -241,14 +241,17 @@ class Delivery(SpecMachine):
         items = self.system.consumer.states(self.queue)
         items |= {view.sequence: REASONS[view.reason] for view in self.queue.items() if view.reason}
         wanted = {number: st for number, st in enumerate(me["st"], 1) if st != "absent"}
-        assert items == wanted, f"the items are {items}"
-        assert all(self.queue.read(n).payload == b"%d" % n for n in items), "a payload differs"
+        expect(items, wanted, "the items differ")
+        for number in items:
+            expect(self.queue.read(number).payload, b"%d" % number, "a payload differs")
 
-        assert stats["sequence_high"] == me["high"], "the highest number differs"
-        assert (stats["generation"], stats["segments"]) == (me["gen"], me["segs"]), "log differs"
-        assert self.queue.truncation == self.torn, f"the truncation is {self.queue.truncation}"
+        expect(stats["sequence_high"], me["high"], "the highest number differs")
+        log = stats["generation"], stats["segments"]
+        expect(log, (me["gen"], me["segs"]), "the generation or the segments differ")
+        expect(self.queue.truncation, self.torn, "the truncation differs")
         opened = self.system.process.fs.open_descriptors()
-        assert opened <= 1 + me["segs"], "more than the lock file and the segments are open"
+        needed = 1 + me["segs"]
+        assert opened <= needed, f"{opened} files are open, but the lock and the log need {needed}"
 
     @invariant()
     def corruption_is_reported_again(self) -> None:
@@ -279,15 +282,17 @@ class Delivery(SpecMachine):
 
         def change() -> None:
             if to == "pending":
-                assert self.queue.enqueue(b"%d" % item) == Enqueued(Result.OK, item)
+                enqueued = self.queue.enqueue(b"%d" % item)
+                expect(enqueued, Enqueued(Result.OK, item), "enqueue has another result")
             elif to == "claimed":
                 self.system.consumer.claim(self.queue, item)
             elif to == "delayed":
                 self.system.consumer.retry(self.queue, item)
             elif to == "absent":
-                assert self.queue.ack(item) is Result.OK
+                expect(self.queue.ack(item), Result.OK, "ack has another result")
             else:
-                assert self.queue.quarantine(item, to[0]) is Result.OK
+                result = self.queue.quarantine(item, to[0])
+                expect(result, Result.OK, "quarantine has another result")
 
         self._begin(change)
 
@@ -331,12 +336,12 @@ class Delivery(SpecMachine):
         call.step(None if out == "ok" else OSError(any_errno(self.random), "injected"))
         if call.next_call is not None:
             is_opening = file == LOCK and self.before["pc"] == "poisoned"
-            assert pc not in BETWEEN_CALLS or is_opening, f"the call goes on where it is {pc}"
+            assert pc not in BETWEEN_CALLS or is_opening, f"the call goes on, but pc = {pc} ends it"
             return
 
         error = call.error
         wanted = {"poisoned": StorageError, "corrupt": DeliveryCorrupt}.get(pc, type(None))
-        ended = f"the call ends with {error!r} where it is {pc}"
+        ended = f"the call ends with {error!r}, but the specification has {wanted} and pc = {pc}"
         assert pc in BETWEEN_CALLS and isinstance(error, wanted), ended
         if isinstance(error, StorageError) and self.system.queue:
             assert not error.definite, "the error says that nothing has happened"

@@ -33,7 +33,7 @@ from model_tests.derived.delivery.support.consumer import draw_buffer_sizes
 from model_tests.harness.disk_files import text
 from model_tests.harness.host import STORE, Host, HostFs, ShortFs, any_errno
 from model_tests.harness.profiles import scaled
-from model_tests.harness.spec_machine import SpecMachine, action
+from model_tests.harness.spec_machine import SpecMachine, action, expect
 from model_tests.harness.walk import run_examples, walk_every_edge
 
 OFFSET_MS = 1_234_567_890_123
@@ -93,7 +93,8 @@ class DeliveryLeases(SpecMachine):
         # The `len` of a view with items of two bytes is not its size.
         view = memoryview(data) if len(data) % 2 else memoryview(data).cast("H")
         forms: list[bytes | bytearray | memoryview] = [data, bytearray(data), view]
-        assert self.queue.enqueue(forms[self.random.randrange(3)]) == Enqueued(Result.OK, number)
+        enqueued = self.queue.enqueue(forms[self.random.randrange(3)])
+        expect(enqueued, Enqueued(Result.OK, number), "enqueue has another result")
 
     @action
     def claim(self, consumer: str, item: int) -> None:
@@ -101,20 +102,22 @@ class DeliveryLeases(SpecMachine):
         wanted = Claimed(Result.OK, Claim(item, specified["attempt"], self._ms(specified["until"])))
         if self.random.randrange(2):
             claim, payload = next(self.queue.deliveries(specified["length"] * self.tick_ms))
-            assert payload == self.payloads[item], "a payload differs"
+            expect(payload, self.payloads[item], "a payload differs")
             claimed = Claimed(Result.OK, claim)
         else:
             claimed = self.queue.claim(specified["length"] * self.tick_ms)
-        assert claimed == wanted, f"the claim of item {item} returns {claimed}"
+        expect(claimed, wanted, f"the claim of item {item} has another result")
 
     @action
     def ack(self, consumer: str, item: int, receipt: int, is_shown: bool) -> None:
-        assert self.queue.ack(item, receipt if is_shown else None) is Result.OK
+        result = self.queue.ack(item, receipt if is_shown else None)
+        expect(result, Result.OK, "ack has another result")
 
     @action
     def retry(self, consumer: str, item: int, receipt: int, is_shown: bool) -> None:
         delay = self._item(item)["length"] * self.tick_ms
-        assert self.queue.retry(item, delay, receipt if is_shown else None) is Result.OK
+        result = self.queue.retry(item, delay, receipt if is_shown else None)
+        expect(result, Result.OK, "retry has another result")
 
     @action
     def quarantine(
@@ -122,7 +125,8 @@ class DeliveryLeases(SpecMachine):
     ) -> None:
         given = text(self.draw(0, 100)) + reason
         self.reasons[item] = given.encode()[: self.payload_max].decode(errors="ignore")
-        assert self.queue.quarantine(item, given, receipt if is_shown else None) is Result.OK
+        result = self.queue.quarantine(item, given, receipt if is_shown else None)
+        expect(result, Result.OK, "quarantine has another result")
 
     # THE FAULTS.
 
@@ -196,7 +200,7 @@ class DeliveryLeases(SpecMachine):
 
     @invariant()
     def poisoned_matches(self) -> None:
-        assert self.queue.stats()["poisoned"] == self.state["poisoned"], "poisoned differs"
+        expect(self.queue.stats()["poisoned"], self.state["poisoned"], "poisoned differs")
         if self.state["poisoned"]:
             with pytest.raises(DeliveryPoisoned):
                 self.queue.claim()
@@ -206,11 +210,13 @@ class DeliveryLeases(SpecMachine):
         if self.state["poisoned"]:
             return
         sizes = [len(data) for name, data in self.host.files().items() if "segment" in name]
-        assert len(sizes) <= self.limits["max_segments"], "the log has too many segments"
+        count_max, size_max = self.limits["max_segments"], self.limits["segment_bytes"]
+        assert len(sizes) <= count_max, f"the log has {len(sizes)} segments, more than {count_max}"
         stats = self.queue.stats()
-        assert (stats["segments"], stats["log_bytes"]) == (len(sizes), sum(sizes)), "a size differs"
-        assert self.queue.truncation is None, "the queue reports a torn record, but none was torn"
-        assert max(sizes, default=0) <= self.limits["segment_bytes"], "a segment is too large"
+        counted = stats["segments"], stats["log_bytes"]
+        expect(counted, (len(sizes), sum(sizes)), "the segments or log_bytes of stats differ")
+        expect(self.queue.truncation, None, "the queue reports a torn record, but none was torn")
+        assert max(sizes, default=0) <= size_max, f"a segment of {sizes} has over {size_max} bytes"
         with pytest.raises(DeliveryTooLarge):
             self.queue.enqueue(bytes(self.payload_max + 1))
 
@@ -218,35 +224,37 @@ class DeliveryLeases(SpecMachine):
     def items_match(self) -> None:
         if self.state["poisoned"]:
             return
-        assert self.queue.stats()["sequence_high"] + 1 == self.state["next"], "next differs"
+        expect(self.queue.stats()["sequence_high"] + 1, self.state["next"], "next differs")
         views = {view.sequence: view for view in self.queue.items()}
         live = [
             number
             for number, item in enumerate(self.state["item"], 1)
             if item["st"] not in ("absent", "acked")
         ]
-        assert list(views) == live, f"the queue has the items {list(views)}"
+        expect(list(views), live, "the queue has other items")
 
         for number, view in views.items():
             item = self._item(number)
             until = self._ms(item["until"]) if item["attempt"] else 0
             wanted = item["attempt"], until, self.reasons.get(number, "")
-            assert (view.attempts, view.until_ms, view.reason) == wanted, f"an item is {view}"
+            real = view.attempts, view.until_ms, view.reason
+            expect(real, wanted, f"the attempts, deadline or reason of item {number} differ")
             if item["st"] == "quarantined":
-                assert view.state == "quarantined", f"an item is {view}"
+                expect(view.state, "quarantined", f"item {number} has another state")
             else:
-                assert view.state in ("available", HELD[item["st"]]), f"an item is {view}"
-            assert self.queue.read(number).payload == self.payloads[number], "a payload differs"
+                states = "available", HELD[item["st"]]
+                assert view.state in states, f"item {number} is {view.state}, and none of {states}"
+            expect(self.queue.read(number).payload, self.payloads[number], "a payload differs")
 
         for number, item in enumerate(self.state["item"], 1):
             if gone := {"absent": Result.NOT_FOUND, "acked": Result.ALREADY_DONE}.get(item["st"]):
-                assert self.queue.read(number) == Payload(gone), f"read is not {gone.name}"
-                assert self.queue.ack(number) is gone, f"ack is not {gone.name}"
+                expect(self.queue.read(number), Payload(gone), "read has another result")
+                expect(self.queue.ack(number), gone, "ack has another result")
 
         counts = Counter(view.state for view in views.values())
         stats = self.queue.stats()
         for state in ("available", "leased", "delayed", "quarantined"):
-            assert stats[f"items_{state}"] == counts[state], f"the counter items_{state} differs"
+            expect(stats[f"items_{state}"], counts[state], f"the counter items_{state} differs")
 
     @invariant()
     def offers_what_can_be_claimed(self) -> None:
@@ -258,7 +266,7 @@ class DeliveryLeases(SpecMachine):
         offered = {view.sequence for view in oldest if view.attempts < self.attempts_max}
         assert offered == wanted, f"the queue offers {[*offered]} in place of {[*wanted]}"
         if not oldest:
-            assert self.queue.claim() == Claimed(Result.EMPTY), "a held item is claimed"
+            expect(self.queue.claim(), Claimed(Result.EMPTY), "a held item is claimed")
 
     @invariant()
     def late_consumers_are_told(self) -> None:
@@ -281,9 +289,9 @@ class DeliveryLeases(SpecMachine):
                 wanted = Result.NOT_CLAIMED
             else:
                 wanted = Result.CLAIM_LOST
-            assert self.queue.retry(number, 0, shown) is wanted, f"retry is not {wanted.name}"
-            assert self.queue.ack(number, shown) is wanted, f"ack is not {wanted.name}"
-            assert self.queue.quarantine(number, "late", shown) is wanted, "a reason is replaced"
+            expect(self.queue.retry(number, 0, shown), wanted, "retry has another result")
+            expect(self.queue.ack(number, shown), wanted, "ack has another result")
+            expect(self.queue.quarantine(number, "late", shown), wanted, "a reason is replaced")
 
 
 @pytest.mark.parametrize(

@@ -15,7 +15,7 @@ from lychgate.delivery.results import Enqueued
 from model_tests.derived.delivery.support.consumer import Consumer, draw_buffer_sizes
 from model_tests.harness.host import STORE, Host, HostFs, ShortFs
 from model_tests.harness.profiles import scaled
-from model_tests.harness.spec_machine import SpecMachine, action
+from model_tests.harness.spec_machine import SpecMachine, action, expect
 from model_tests.harness.walk import run_examples, walk_every_edge
 
 
@@ -56,7 +56,7 @@ class DeliverySpace(SpecMachine):
         payload = self.random.randbytes(size)
         self.payloads[number] = payload
         enqueued = self.queue.enqueue(payload)
-        assert enqueued == Enqueued(Result.OK, number), f"a payload that has room gets {enqueued}"
+        expect(enqueued, Enqueued(Result.OK, number), "a payload that has room gets another result")
         self._maybe_reopen()
 
     @action
@@ -71,14 +71,14 @@ class DeliverySpace(SpecMachine):
 
     @action
     def ack(self, position: int) -> None:
-        assert self.queue.ack(self._number(position)) is Result.OK
+        expect(self.queue.ack(self._number(position)), Result.OK, "ack has another result")
         self._maybe_reopen()
 
     @action
     def quarantine(self, position: int, reason: int) -> None:
         number = self._number(position)
         given = b"r" * (reason + self.draw(0, 200) if reason == self.reason_max else reason)
-        assert self.queue.quarantine(number, given) is Result.OK
+        expect(self.queue.quarantine(number, given), Result.OK, "quarantine has another result")
         self._maybe_reopen()
 
     @invariant()
@@ -87,19 +87,19 @@ class DeliverySpace(SpecMachine):
         states = self.consumer.states(self.queue)
         items = [(view.payload_bytes, states[view.sequence], len(view.reason)) for view in views]
         wanted = [(item["size"], item["st"], item["reason"]) for item in self.state["items"]]
-        assert items == wanted, f"the items are {items}"
+        expect(items, wanted, "the items differ")
         for number in states:
-            assert self.queue.read(number).payload == self.payloads[number], "a payload differs"
+            expect(self.queue.read(number).payload, self.payloads[number], "a payload differs")
 
     @invariant()
     def files_match(self) -> None:
         sizes = [len(data) for name, data in self.host.files().items() if "segment" in name]
         log = len(sizes), sizes[-1] if sizes else 0
         wanted = self.state["log"], self.state["bytes"]
-        assert (log, sum(sizes)) == wanted, f"the segments have the sizes {sizes}"
-        assert self.queue.stats()["log_bytes"] == sum(sizes), "log_bytes differs"
+        expect((log, sum(sizes)), wanted, "the segments have other sizes")
+        expect(self.queue.stats()["log_bytes"], sum(sizes), "log_bytes differs")
         max_bytes = 2 * self.limits["max_segments"] * self.limits["segment_bytes"]
-        assert self.queue.stats()["max_disk_bytes"] == max_bytes, "max_disk_bytes differs"
+        expect(self.queue.stats()["max_disk_bytes"], max_bytes, "max_disk_bytes differs")
 
     @invariant()
     def other_payloads_are_rejected(self) -> None:
@@ -111,7 +111,7 @@ class DeliverySpace(SpecMachine):
             except DeliveryError as error:
                 result = error.result
             assert result is not Result.OK, "a payload that has no room is admitted"
-            assert result is self._rejection(size), f"a payload that has no room gets {result.name}"
+            expect(result, self._rejection(size), "a payload that has no room gets another result")
 
     def _rejection(self, size: int) -> Result:
         """Return why a payload has no room, by asking the graph when it would have some."""

@@ -40,7 +40,7 @@ from model_tests.derived.sql.support.wire import (
 )
 from model_tests.harness.database import connect_as_application, pass_time
 from model_tests.harness.disk_files import CODECS, text
-from model_tests.harness.spec_machine import SpecMachine, State, action
+from model_tests.harness.spec_machine import SpecMachine, State, action, expect
 
 Thread = tuple[str, int]
 """A worker, and the number of one of its threads."""
@@ -181,18 +181,19 @@ class SqlStore(SpecMachine):
         random = Random(self.random.getrandbits(16))
         ids = [f"other {number}." for number in range(random.randint(1, 6))]
         receipts = self.store.put([NewTask(task_id, task_id) for task_id in ids])
-        assert receipts == ids, f"the receipts of a batch are {receipts}"
+        expect(receipts, ids, "a batch has other receipts")
         self.claim_in_batches(ids)
 
         dead = ids + random.choices(ids, k=random.randint(0, 2))
         for attempts, task_id in enumerate(dead):
             backend.add_dead_task(task_id, None, ValueError(), "class", attempts)
         newest = backend.find_dead_task(dead[-1])
-        assert newest and newest.attempts == len(dead) - 1, f"find_dead_task returns {newest}"
+        attempts = newest.attempts if newest else None
+        expect(attempts, len(dead) - 1, "find_dead_task returns a record with other attempts")
 
         removed = random.choices([*ids, "unknown"], k=random.randint(0, 4))
         count = backend.remove_dead_tasks(iter(removed))
-        assert count == len(set(removed) & set(ids)), f"a removal of {removed} returns {count}"
+        expect(count, len(set(removed) & set(ids)), f"a removal of {removed} returns another count")
 
         retried = sorted(set(random.choices(ids, k=random.randint(1, 3))))
         self.store.retry_dead([(old, NewTask(f"new {old}", f"new {old}")) for old in retried])
@@ -208,8 +209,8 @@ class SqlStore(SpecMachine):
         try:
             for start in range(0, len(ids), size):
                 expected = [(task_id, task_id, None) for task_id in ids[start : start + size]]
-                assert self.backend.pending_tasks() == expected, "a batch has other tasks"
-            assert self.backend.pending_tasks() == [], "a task is left after the last batch"
+                expect(self.backend.pending_tasks(), expected, "a batch has other tasks")
+            expect(self.backend.pending_tasks(), [], "a task is left after the last batch")
         finally:
             self.backend.set_running(False)
 
@@ -224,20 +225,22 @@ class SqlStore(SpecMachine):
     @action
     def update(self, slot: Thread, answer: str) -> None:
         was_held = self.call(partial(self.store.update, self.claim_of(slot), "update"), answer)
-        assert answer != "answered" or was_held == self.held(slot), "the fence is wrong"
+        if answer == "answered":
+            expect(was_held, self.held(slot), "the fence is wrong")
 
     @action
     def finish(self, slot: Thread, outcome: str, answer: str) -> None:
         finish = partial(self.store.finish, self.claim_of(slot), OUTCOMES[outcome])
         was_held = self.call(finish, answer)
-        assert answer != "answered" or was_held == self.held(slot), "the fence is wrong"
+        if answer == "answered":
+            expect(was_held, self.held(slot), "the fence is wrong")
 
     @action
     def finish_and_claim(self, slot: Thread, outcome: str, answer: str) -> None:
         finish = partial(self.store.finish_and_claim, self.claim_of(slot), OUTCOMES[outcome])
         result = self.call(finish, answer, writes=1 if self.held(slot) else 2)
         if answer == "answered":
-            assert result[0] == self.held(slot), "the fence is wrong"
+            expect(result[0], self.held(slot), "the fence is wrong")
             self.receive(slot, result[1])
 
     @action
@@ -253,10 +256,10 @@ class SqlStore(SpecMachine):
         before, after = rows_of(self.before), rows_of(self.state)
         # A heartbeat changes the slot of a row only when its sweep frees that claim.
         counted += sum(row["slot"] != after[task]["slot"] for task, row in before.items())
-        assert self.backend.stats().get("tasks_orphaned", 0) == counted, "tasks_orphaned is wrong"
+        expect(self.backend.stats().get("tasks_orphaned", 0), counted, "tasks_orphaned is wrong")
 
         interval = self.options["heartbeat_interval"]
-        assert pause == interval, f"the next heartbeat comes after {pause} s"
+        expect(pause, interval, "the next heartbeat comes after another pause")
 
     @action
     def leave(self, worker: str) -> None:
@@ -314,24 +317,24 @@ class SqlStore(SpecMachine):
         random = self.random_for_check()
         stored = len(rows_of(self.state))
         limit = random.randint(1, 3)
-        assert self.backend.depth()[:2] == (stored, stored), "depth is wrong"
-        assert self.store.backlog(limit) == min(stored, limit), "the backlog is wrong"
+        expect(self.backend.depth()[:2], (stored, stored), "depth is wrong")
+        expect(self.store.backlog(limit), min(stored, limit), "the backlog is wrong")
 
         dead = self.backend.list_dead_tasks()
         for task in self.model.constant("Tasks"):
             listed = [record for record in dead if record.task_id == self.id_of(task)]
             found = self.backend.find_dead_task(self.id_of(task))
-            assert listed == ([found] if found else []), "find_dead_task and the list disagree"
+            expect(listed, [found] if found else [], "find_dead_task and the list disagree")
             expected = []
             if task in self.state["db"]["dead"]:
                 expected.append(("DeadLetter", "ValueError", "text", "class", 3))  # See OUTCOMES.
-            assert [*map(_fields, listed)] == expected, f"the dead tasks are {dead}"
+            expect([*map(_fields, listed)], expected, "a dead task differs")
 
         oldest = [record.task_id for record in dead[: len(self.others)]]
-        assert oldest == self.others, "the list differs"
+        expect(oldest, self.others, "the list differs")
         size = random.randint(0, len(dead))
         offset = random.randint(0, len(dead))
-        assert self.backend.list_dead_tasks(size, offset) == dead[offset:][:size], "a page is wrong"
+        expect(self.backend.list_dead_tasks(size, offset), dead[offset:][:size], "a page is wrong")
 
     def compare_tables(self, state: State) -> None:
         """Check that the tables have the tasks and the dead tasks of this state."""
@@ -341,7 +344,7 @@ class SqlStore(SpecMachine):
 
         dead_ids = self.read("SELECT task_id FROM lychgate_dead_tasks")
         dead = [_number_of(task_id) for (task_id,) in dead_ids if task_id not in self.others]
-        assert sorted(dead) == sorted(state["db"]["dead"]), "the dead tasks differ"
+        expect(sorted(dead), sorted(state["db"]["dead"]), "the dead tasks differ")
 
     def stored_rows(self) -> list[TaskRow]:
         """Return the rows of the real table, in the order in which they became due."""
@@ -442,8 +445,8 @@ class SqlStore(SpecMachine):
         receipt = put(NewTask(self.id_of(task), "put", key=key))
 
         stored = holders[0] if holders else task
-        assert receipt == self.id_of(stored), f"the receipt is {receipt!r}"
-        assert receipt.added == (not holders), f"the receipt is {receipt!r}"
+        expect(receipt, self.id_of(stored), "the receipt names another task")
+        expect(receipt.added, not holders, "`added` of the receipt is wrong")
 
     def id_of(self, task: int) -> str:
         return f"{self.text}{task}"

@@ -14,7 +14,7 @@ import pytest
 
 from lychgate import ClaimLost, Sql
 from model_tests.derived.sql.machine import TICK_S, SqlStore, Thread, rows_of
-from model_tests.harness.spec_machine import action
+from model_tests.harness.spec_machine import action, expect
 from model_tests.harness.walk import walk_every_edge
 
 
@@ -39,7 +39,7 @@ class SqlMethods(SqlStore):
     @action
     def put(self, task: int) -> None:
         add = partial(self.backend.add_task, "put", None, self.id_of(task))
-        assert self.call(add) == self.id_of(task), "add_task has returned another id"
+        expect(self.call(add), self.id_of(task), "add_task has returned another id")
 
     @action
     def claim(self, slot: Thread, answer: str) -> None:
@@ -48,11 +48,12 @@ class SqlMethods(SqlStore):
     @action
     def finish(self, slot: Thread, outcome: str, answer: str) -> None:
         was_held = self.call(self.ending(slot, outcome), answer)
-        assert answer != "answered" or was_held == self.held(slot), "the fence is wrong"
+        if answer == "answered":
+            expect(was_held, self.held(slot), "the fence is wrong")
 
     @action
     def finish_and_claim(self, slot: Thread, outcome: str, answer: str) -> None:
-        assert self.ending(slot, outcome)() == self.held(slot), "the fence is wrong"
+        expect(self.ending(slot, outcome)(), self.held(slot), "the fence is wrong")
         claim = self.backends[slot[0]].pending_tasks
         self.take_tasks(slot, self.call(claim, answer) if answer == "lost" else claim(), answer)
 
@@ -61,7 +62,7 @@ class SqlMethods(SqlStore):
         interval = self.options["heartbeat_interval"]
         self.database.clocks[worker].seconds += interval
         again_at = self.call(partial(self.backends[worker].tick, 0.0))
-        assert again_at == pytest.approx(interval), f"the next tick is due at {again_at}"
+        expect(again_at, pytest.approx(interval), "the next tick is due at another time")
 
     def take_tasks(self, slot: Thread, tasks: Any, answer: str) -> None:
         """Check the result of `pending_tasks` unless it was lost, and remember the task."""
@@ -70,7 +71,7 @@ class SqlMethods(SqlStore):
             expected = []
             if task:  # The id 0 means that the claim has found nothing.
                 expected.append((self.id_of(task), rows_of(self.state)[task]["value"], None))
-            assert tasks == expected, f"pending_tasks has returned {tasks}"
+            expect(tasks, expected, "pending_tasks returns other tasks")
             self.tasks[slot] = self.id_of(task)
 
     def ending(self, slot: Thread, outcome: str) -> Callable[[], bool]:

@@ -16,7 +16,7 @@ from lychgate import LychgateError, StorageError
 from lychgate.disk import group_commit
 from model_tests.harness.profiles import scaled
 from model_tests.harness.scheduler import Process, Scheduler, SystemCall
-from model_tests.harness.spec_machine import SpecMachine, action
+from model_tests.harness.spec_machine import SpecMachine, action, expect
 from model_tests.harness.stepping import SteppedCall
 from model_tests.harness.walk import run_examples, walk_every_edge
 
@@ -94,19 +94,19 @@ class GroupCommit(SpecMachine):
     @invariant()
     def the_file_matches(self) -> None:
         copies = {caller: self.file.count(caller) for caller in self.state["copies"]}
-        assert copies == dict(self.state["copies"]), "the file has other items"
-        assert self.durable == set(self.state["durable"]), "other items are durable"
+        expect(copies, dict(self.state["copies"]), "the file has other items")
+        expect(self.durable, set(self.state["durable"]), "other items are durable")
 
     @invariant()
     def every_caller_has_its_result_or_waits(self) -> None:
         pc = self.state["pc"]
         is_turn_taken = not {"write", "fsync"}.isdisjoint(pc.values())
         for caller, thread in self.threads.items():
-            assert result_of(thread) == self.state["told"][caller], f"{caller} has another result"
+            expect(result_of(thread), self.state["told"][caller], f"{caller} has another result")
             if thread.next_call is not None:
                 is_led = pc[self.state["batch"][caller]] != "done"
                 waits = {"begin": is_turn_taken, "follow": is_led}.get(pc[caller], False)
-                assert must_wait(thread.next_call) == waits, f"{caller} waits at the wrong time"
+                expect(must_wait(thread.next_call), waits, f"{caller} waits at the wrong time")
 
 
 def must_wait(call: SystemCall) -> bool:

@@ -15,7 +15,7 @@ from hypothesis.stateful import invariant
 
 from model_tests.derived.wal.support.system import FIRST_CALL, Members, System
 from model_tests.harness.profiles import scaled
-from model_tests.harness.spec_machine import SpecMachine, action
+from model_tests.harness.spec_machine import SpecMachine, action, expect
 from model_tests.harness.walk import run_examples, walk_every_edge
 
 
@@ -166,24 +166,27 @@ class Wal(SpecMachine):
             else:
                 assert call == FIRST_CALL.get(step or ""), f"{name} calls {call} in place of {step}"
 
-            assert worker.waiting() == me["waiting"], f"{name} has the tasks {worker.waiting()}"
+            expect(worker.waiting(), me["waiting"], f"{name} has other tasks")
             if call is None:
-                assert worker.wal.needs_rewrite == me["stale"], f"stale of {name} differs"
+                expect(worker.wal.needs_rewrite, me["stale"], f"stale of {name} differs")
             log = self.system.path(me["held"][-1]) if me["held"] else None
-            assert worker.wal.own_path == log, f"{name} appends to another file"
+            expect(worker.wal.own_path, log, f"{name} appends to another file")
 
             # In the specification, the file 0 stands for none.
             opened = {*me["held"], me["job"]["orphan"], me["new"]} - {0}
             unlocked = {me["new"], me["job"]["orphan"] if step == "Claim" else 0}
-            assert self.system.locked_by(name) == opened - unlocked, f"the locks of {name} differ"
-            assert self.system.opened_by(name) == opened, f"the open files of {name} differ"
+            expect(self.system.locked_by(name), opened - unlocked, f"the locks of {name} differ")
+            expect(self.system.opened_by(name), opened, f"the open files of {name} differ")
 
     @invariant()
     def files_match_the_variables(self) -> None:
         disk = self.system.logs()
-        assert _fits(disk.dir, Members(**self.state["dir"])), f"dir is {disk.dir}"
+        names = Members(**self.state["dir"])
+        if not _fits(disk.dir, names):
+            self.compare("dir", disk.dir, names)
         for file, tasks in disk.file.items():
-            assert _fits(tasks, self._specified(file)), f"file[{file}] is {tasks}"
+            if not _fits(tasks, self._specified(file)):
+                self.compare(f"file[{file}]", tasks, self._specified(file))
 
     @invariant()
     def readers_get_the_tasks_of_all_logs(self) -> None:
@@ -191,7 +194,7 @@ class Wal(SpecMachine):
         random = self.random_for_check()
         tasks = {task for file in self.state["dir"]["now"] for task in self._specified(file).now}
         depth = next(iter(self.system.workers.values())).disk.depth()
-        assert depth[:2] == self.system.depth(tasks), f"depth returns {depth}"
+        expect(depth[:2], self.system.depth(tasks), "depth is wrong")
         if tasks and random.randrange(16) == 0:
             self.system.check_recovery(tasks, random)
 
@@ -200,26 +203,29 @@ class Wal(SpecMachine):
     @invariant()
     def added_survives_kill(self) -> None:
         added = self._acknowledged("added", "synced")
-        assert added <= self._tasks("now"), "AddedSurvivesKill is violated"
+        lost = added - self._tasks("now")
+        assert not lost, f"AddedSurvivesKill is violated: no log has {lost}"
 
     @invariant()
     def synced_survives_power_cut(self) -> None:
         synced = self._acknowledged("synced")
-        assert synced <= self._tasks("least"), "SyncedSurvivesPowerCut is violated"
+        lost = synced - self._tasks("least")
+        assert not lost, f"SyncedSurvivesPowerCut is violated: a power cut may lose {lost}"
 
     @invariant()
     def no_resurrection(self) -> None:
         back_now = self._acknowledged("removed") & self._tasks("now")
         back_after_power_cut = self._acknowledged("gone") & self._tasks("most")
-        back = back_now | back_after_power_cut
-        assert back <= self.state["twins"], "NoResurrection is violated"
+        back = (back_now | back_after_power_cut) - self.state["twins"]
+        assert not back, f"NoResurrection is violated: {back} may come back"
 
     @invariant()
     def one_owner(self) -> None:
         for first, second in combinations(self.system.workers.values(), 2):
-            assert first.waiting() & second.waiting() <= self.state["twins"], "OneOwner is violated"
+            shared = (first.waiting() & second.waiting()) - self.state["twins"]
+            assert not shared, f"OneOwner is violated: two workers have {shared}"
             files = [{file.path for file in worker.wal._files} for worker in (first, second)]
-            assert not files[0] & files[1], "OneOwner is violated"
+            assert not files[0] & files[1], f"OneOwner is violated: two workers have {files}"
 
     @invariant()
     def log_matches_memory(self) -> None:
@@ -227,9 +233,9 @@ class Wal(SpecMachine):
         for name, worker in self.system.workers.items():
             if worker.call is None and not worker.wal.needs_rewrite:
                 logs = self.system.locked_by(name)
-                assert len(logs) == 1, "LogMatchesMemory is violated"
+                expect(len(logs), 1, "LogMatchesMemory is violated")
                 for log in logs & disk.dir.now:
-                    assert disk.file[log].now == worker.waiting(), "LogMatchesMemory is violated"
+                    expect(disk.file[log].now, worker.waiting(), "LogMatchesMemory is violated")
 
     def _specified(self, file: int) -> Members:
         return Members(**self.state["file"][file - 1])

@@ -7,7 +7,7 @@ from unittest.mock import patch
 from lychgate.delivery import compaction, segments, state
 from lychgate.delivery.errors import Result
 from lychgate.delivery.queue import DeliveryQueue
-from model_tests.harness.spec_machine import SpecMachine
+from model_tests.harness.spec_machine import SpecMachine, expect
 
 
 class Consumer:
@@ -37,10 +37,10 @@ class Consumer:
             self._now_ms = first if last in held[number] else last
 
         claim = queue.claim(_length_ms(number)).claim
-        assert claim and claim.sequence == number, f"the claim of item {number} returns {claim}"
+        expect(claim.sequence if claim else None, number, "the claim returns another item")
 
     def retry(self, queue: DeliveryQueue, number: int) -> None:
-        assert queue.retry(number, _length_ms(number)) is Result.OK
+        expect(queue.retry(number, _length_ms(number)), Result.OK, "retry has another result")
 
     def states(self, queue: DeliveryQueue) -> dict[int, str]:
         """Return the state of each item. Only a time that holds it tells a lease from a delay."""

@@ -20,7 +20,7 @@ from lychgate_core.fs import OpenMode
 from model_tests.derived.delivery.support.consumer import Consumer
 from model_tests.harness.host import STORE, Host
 from model_tests.harness.scheduler import SystemCall
-from model_tests.harness.spec_machine import SpecMachine
+from model_tests.harness.spec_machine import SpecMachine, expect
 from model_tests.harness.stepping import SteppedCall
 
 BACK_BYTES = 8
@@ -134,7 +134,8 @@ def _record_name(record: fmt.Record) -> str:
     if record.kind is not fmt.Kind.ITEM:
         return f"event{record.sequence}{_EVENTS.get(record.kind) or REASONS[record.body.decode()]}"
     item = fmt.parse_item(record.body)
-    assert item and item.payload == b"%d" % record.sequence, f"the queue writes {item}"
+    assert item, f"the queue writes {record}, which has no item"
+    expect(item.payload, b"%d" % record.sequence, "the queue writes another payload")
     if item.state is fmt.State.PENDING and item.attempts:
         return f"item{record.sequence}delayed"
     return f"item{record.sequence}{_STATES.get(item.state) or REASONS[item.reason.decode()]}"

@@ -16,6 +16,7 @@ from lychgate.records import Codec
 from lychgate_tools.simulator.faults import SimulatedFault
 from model_tests.harness.disk_files import PREFIX, log_entry, valid_bodies
 from model_tests.harness.host import STORE, Host, HostProcess, any_errno
+from model_tests.harness.spec_machine import expect
 
 
 def check_recovery(
@@ -34,7 +35,7 @@ def check_recovery(
         ids = sorted(task_id for task_id, _, _ in logged)
         ids += ["/own 1", "/own 2"]
         own = random.sample(ids, random.randint(0, len(ids)))
-        assert disk.add_tasks([(task_id, None) for task_id in own], own) == own, "the ids differ"
+        expect(disk.add_tasks([(task_id, None) for task_id in own], own), own, "the ids differ")
 
         # A system call of the first poll may fail. The second poll must then make up for it.
         failing_call = process.fs.calls + random.randint(1, 80)
@@ -45,19 +46,20 @@ def check_recovery(
                 disk.pending_tasks()
             adopted += disk.adopt_tasks()
         if process.fs.calls < failing_call:
-            assert sorted(adopted) == sorted(logged), f"one poll has adopted {adopted}"
+            expect(sorted(adopted), sorted(logged), "one poll adopts other tasks")
             _check_counters(disk, [files[name] for name in files.keys() - host.files().keys()])
         process.fs.inject(None)
         adopted += disk.adopt_tasks()
-        assert all(task in adopted for task in logged), f"two polls have adopted {adopted}"
+        missing = [task for task in logged if task not in adopted]
+        assert not missing, f"two polls have adopted {adopted}, but not {missing}"
 
         # The line of an adopted task comes last in the log, so it replaces the worker's own.
         expected: dict[str, PendingTask] = {task_id: (task_id, task_id, None) for task_id in own}
         expected |= {task[0]: task for task in logged}
-        assert sorted(disk.pending_tasks()) == sorted(expected.values()), "memory has other tasks"
+        expect(sorted(disk.pending_tasks()), sorted(expected.values()), "memory has other tasks")
         disk.close()
         passed_on = open_disk(host.start()).pending_tasks()
-        assert sorted(passed_on) == sorted(expected.values()), "the log has other tasks"
+        expect(sorted(passed_on), sorted(expected.values()), "the log has other tasks")
 
 
 def _check_counters(disk: Disk, adopted_logs: list[bytes]) -> None:
@@ -68,4 +70,4 @@ def _check_counters(disk: Disk, adopted_logs: list[bytes]) -> None:
 
     expected = {"wal_files_merged": len(adopted_logs), "wal_lines_skipped": skipped}
     for name, value in expected.items():
-        assert disk.stats().get(name, 0) == value, f"the counter {name} is not {value}"
+        expect(disk.stats().get(name, 0), value, f"the counter {name} differs")

@@ -38,7 +38,7 @@ from model_tests.harness.disk_files import (
 )
 from model_tests.harness.host import CUTS_MAX, STORE, Host, ShortFs, any_errno
 from model_tests.harness.scheduler import SystemCall
-from model_tests.harness.spec_machine import SpecMachine
+from model_tests.harness.spec_machine import SpecMachine, expect
 from model_tests.harness.stepping import SteppedCall
 
 FOREIGN_FILE = f"{LOG}notes"
@@ -193,7 +193,7 @@ class Worker:
         self._has_appended = False
         if by_tick:
             due_at = self.fs.now() + self._frequency
-            assert self.disk.tick(due_at - 0.01) == due_at, "the fsync is due at another time"
+            expect(self.disk.tick(due_at - 0.01), due_at, "the fsync is due at another time")
             self.begin(lambda: self.disk.tick(due_at))
         else:
             self.begin(self.disk.sync)
@@ -243,7 +243,9 @@ class Worker:
         call = self.call
         self.call = None
         if self.must_raise:
-            assert isinstance(call.error, StorageError), f"the call has ended with {call.error!r}"
+            assert isinstance(call.error, StorageError), (
+                f"the call ends with {call.error!r} in place of a StorageError"
+            )
             has_had_effect = self.waiting() != self._waiting_before
             assert not (call.error.definite and has_had_effect), "the error denies an effect"
         elif call.error is not None:
@@ -315,8 +317,10 @@ class System:
             tasks = {task_of(task[0]) for task in result}
             has = self._waiting(name)
             required = has if wants_all else has - had
-            assert required <= tasks <= has, f"the call has returned the tasks {tasks}"
-            assert sorted(result) == sorted(map(self._added.__getitem__, tasks)), "a task differs"
+            assert required <= tasks <= has, (
+                f"the call returns {tasks}, but must return at least {required} and at most {has}"
+            )
+            expect(sorted(result), sorted(map(self._added.__getitem__, tasks)), "a task differs")
 
         worker.fs.next_listing = [FOREIGN_FILE, self._names.get(file, NEVER_CREATED)]
 
@@ -422,7 +426,8 @@ class System:
         """Return the numbers that the specification gives to these inodes."""
         numbers = {node.number: file for file, node in self._nodes.items()}
         logs = set(inodes)
-        assert logs <= numbers.keys(), "a file that the specification has forgotten is still there"
+        unknown = logs - numbers.keys()
+        assert not unknown, f"the inodes {unknown} are logs that the specification has forgotten"
         return frozenset(numbers[inode] for inode in logs)
 
 
