@@ -28,8 +28,10 @@ OF_PROGRESS = list(Design(PROGRAMS).progress(NOW, NEXT))
 
 ANY_STEP = """INIT WalkInit  NEXT Walk
 CONSTANTS Workers = {"A", "B"}  Threads = {1, 2}  Tasks = {"x", "y"}  Steps = 5000"""
-ASSUMED = """SPECIFICATION Assumptions  PROPERTY FairSpec
+FROM_INIT = """SPECIFICATION Assumptions  PROPERTY FairSpec
 CONSTANTS Workers = {"A"}  Threads = {1, 2}  Tasks = {"x"}"""
+FROM_ANY_STATE = """SPECIFICATION FromAnyState  PROPERTY FairSpec
+CONSTANTS Workers = {"A"}  Threads = {1}  Tasks = {"x"}  Init <- TypeOK"""
 
 
 def test_each_model_checks_each_guarantee_as_it_is_written() -> None:
@@ -56,8 +58,8 @@ def test_each_guarantee_says_the_same_as_its_translation() -> None:
     parsed = sany.parse(toolchain.find(), {"DeadLetter": DEAD_LETTER}, "DeadLetter")
     _refuse_actions_in_guarantees(parsed)
     temporal = [_body(parsed, name) for name in (*OF_STEPS, *OF_PROGRESS)]
-    edited = {"DeadLetter": about_one_step(DEAD_LETTER, parsed, temporal)}
-    walk = graph.load("AnyStep", ANY_STEP, root_text=_read("AnyStep"), edited=edited)
+    modules = _modules(about_one_step(DEAD_LETTER, parsed, temporal))
+    walk = graph.load("AnyStep", ANY_STEP, extra_modules=modules)
     states = values_of(walk)
 
     # A guarantee reads only the steps that callers have left, so these can serve as the programs.
@@ -80,10 +82,11 @@ def test_each_guarantee_says_the_same_as_its_translation() -> None:
 
 
 @pytest.mark.slow
-def test_progress_assumes_no_more_than_its_comment_says() -> None:
-    modules = {"Assumed": _read("Assumed"), "DeadLetter": DEAD_LETTER}
+@pytest.mark.parametrize("config", [FROM_INIT, FROM_ANY_STATE], ids=["init", "any-state"])
+def test_progress_assumes_no_more_than_its_comment_says(config: str) -> None:
+    task = TlcTask(_modules(DEAD_LETTER), "Assumed", config, deadlock=False, extra=("-seed", "0"))
     with Runner(toolchain.find()) as runner:
-        verdict = runner.run(TlcTask(modules, "Assumed", ASSUMED)).verdict
+        verdict = runner.run(task).verdict
     assert verdict.outcome == "ok", (
         f"TLC cannot show that FairSpec allows all behaviours of Assumed.tla ({verdict.summary}). "
         "If you have added an action or an assumption on purpose, add it there too, and name a "
@@ -143,5 +146,7 @@ def _difference(name: str, before: Values, after: Values) -> str:
     return "\n".join(lines)
 
 
-def _read(module: str) -> str:
-    return Path(__file__).with_name(f"{module}.tla").read_text(encoding="utf-8")
+def _modules(dead_letter: str) -> dict[str, str]:
+    """Return the modules of this folder, with this text for the module that they extend."""
+    paths = Path(__file__).parent.glob("*.tla")
+    return {path.stem: path.read_text("utf-8") for path in paths} | {"DeadLetter": dead_letter}
