@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+from itertools import permutations
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -16,6 +18,27 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.slow
 
 POSIX, EXT4, XFS, BTRFS = range(4)
+SOLUTION = "owfrds"
+LETTERS = {
+    "the write": "w",
+    "the fsync of the file": "f",
+    "the rename": "r",
+    "the fsync of the directory": "d",
+    "“saved”": "s",
+}
+
+SENTENCES = """(programs) => {
+  history.replaceState = () => {};  // The browser would warn of so many changes of the address.
+  return programs.map((program) => [0, 1, 2, 3].map((system) => [...program].map((cut) => {
+    off = new Set([...OPTIONAL].filter((call) => !program.includes(call)));
+    order = program + [...off].join("");
+    at = cut;
+    document.getElementById("system").value = system;
+    draw();
+    return document.getElementById("say").textContent;
+  })));
+}"""
+"""What the page says for each program, on each file system, about a power cut after each call."""
 
 
 @pytest.mark.parametrize(
@@ -65,3 +88,39 @@ def test_by_keyboard_and_by_address(tab: Page, tmp_path: Path) -> None:
     width = "document.documentElement.scrollWidth - document.documentElement.clientWidth"
     resize(tab, 390, 800)
     assert tab.evaluate(width) <= 0
+
+
+def test_all_advice_is_new_to_its_program_and_only_the_solution_is_praised(
+    tab: Page, tmp_path: Path
+) -> None:
+    choices = ("wrs", "wfrs", "wrds", "wfrds")
+    programs = ["o" + "".join(order) for calls in choices for order in permutations(calls)]
+    (tmp_path / "page.html").write_text(page(), encoding="utf-8")
+    visit(tab, tmp_path / "page.html")
+    said = dict(zip(programs, tab.evaluate(SENTENCES, programs), strict=True))
+
+    for program, by_system in said.items():
+        for sentences in by_system:
+            advice = [order for order in map(_advised_order, sentences) if order]
+            for order in advice:
+                assert _has_order(SOLUTION, order) and not _has_order(program, order), sentences
+
+            # The last cut follows "saved", so it judges a program in which no cut does harm.
+            assert ("Saved means saved." in sentences) == (program == SOLUTION)
+            is_safe_only_here = not advice and program != SOLUTION
+            assert ("but not on every file system" in sentences[-1]) == is_safe_only_here
+
+    assert said["owrds"][BTRFS][-1].startswith("This order is safe on Btrfs, but")
+
+
+def _advised_order(sentence: str) -> str:
+    """Return the calls whose order a sentence asks for, such as "rds", or "" if it asks nothing."""
+    if found := re.search(r"(?:Add|move) (.*) between (.*) and (.*)\.$", sentence):
+        return LETTERS[found[2]] + LETTERS[found[1]] + LETTERS[found[3]]
+    if found := re.search(r"Move (.*) before (.*)\.$", sentence):
+        return LETTERS[found[1]] + LETTERS[found[2]]
+    return ""
+
+
+def _has_order(program: str, order: str) -> bool:
+    return "".join(call for call in program if call in order) == order
