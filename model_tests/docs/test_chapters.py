@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -20,8 +21,10 @@ from lychgate_tools.tlc.spec_dir import own_spec
 from lychgate_tools.traces import sources
 from lychgate_tools.traces.from_dead_letter import MODULE_PATH
 from lychgate_tools.traces.trace import Difference
-from lychgate_tools.ui.errors import UserError
+from lychgate_tools.ui.errors import ExitCode, UserError
 from model_tests.derived.dead_letter.support.steps import step_names
+from model_tests.harness.needs import needs_injector, needs_strace
+from model_tests.harness.programs import main
 
 FOLDER = ROOT / markdown.FOLDER
 AGAIN = "This is out of date. Run ./dev chapters."
@@ -157,6 +160,32 @@ def test_a_counterexample_shows_where_it_differs(switch: Switch) -> None:
     assert any(step.is_shown and step.difference is not Difference.SAME for step in steps)
     if model.expect in ("violates NoLoss", "violates RemovalIsDurable"):
         assert any(survivor.is_bad for survivor in steps[-1].files[0].disk)
+
+
+@EVERY_SWITCH
+def test_a_finding_is_about_the_task_and_the_harm_of_its_story(switch: Switch) -> None:
+    violation = traces.broken_story(switch).steps[-1].violation
+    harm = "is there" if "RemovalIsDurable" in violation else "is lost"
+    named = re.search(r"Task (\w) has left", violation)
+    task = named[1] if named else "x"  # The other violations name no task, and are about x.
+    assert f"task '{task}' {harm}" in switch.finding
+
+
+@pytest.mark.slow
+@needs_injector
+@needs_strace
+@EVERY_SWITCH
+def test_the_command_of_a_switch_shows_the_finding_that_its_chapter_quotes(
+    switch: Switch, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """If a fault has moved, the top of switches.toml says how to find its new number."""
+    monkeypatch.setenv("COLUMNS", "200")
+    _program, *words = shlex.split(switch.command)
+    code = main(words)
+
+    report = capsys.readouterr().out
+    assert code == ExitCode.FAILED, report
+    assert re.findall(r"(?m)^FAILED  (.*)", report) == [switch.finding], report
 
 
 @pytest.mark.parametrize(

@@ -28,7 +28,11 @@ class Switch:
     effect: str
     """Sentences that say what goes wrong, and why."""
     mutant: Mutant
-    """The patch of the core that lacks the step. Its note `suite` says how the suite catches it."""
+    """The patch of the core that lacks the step."""
+    suite_options: str
+    """The options with which the conformance suite plays the chapter's story on the mutant."""
+    finding: str
+    """The first sentence of the only finding of that run. A test compares the two."""
     machine_model: str = ""
     """A correct model on which the chapter shows the Hypothesis machine failing, if any."""
 
@@ -36,6 +40,11 @@ class Switch:
     def model(self) -> str:
         """Return the model that has the same bug: `DeadLetterBrokenNoFsync` for `no-fsync`."""
         return f"DeadLetterBroken{self.name.title().replace('-', '')}"
+
+    @property
+    def command(self) -> str:
+        """Return the command line that shows the finding."""
+        return f"lychgate conform --mutant {self.name} {self.suite_options}"
 
     @property
     def replacement(self) -> tuple[str, str]:

@@ -1,7 +1,7 @@
 """The HTML of a chapter: steppers, which show a trace step by step, and switches.
 
 A switch is a checkbox. While it is checked, the style sheet shows the damage and the broken code in
-place of the step's picture and code.
+place of the step's picture and code. Its name appears in the page's address, as in `?on=no-fsync`.
 """
 
 from __future__ import annotations
@@ -42,8 +42,9 @@ def _switch(switch: Switch) -> str:
 {draw.paragraph("said", traces.MACHINE)}
 <ol class="calls">{calls}</ol><p class="error">{frame.text(consequences.error)}</p></details>"""
 
+    checkbox = f'<input type="checkbox" role="switch" name="{switch.name}" autocomplete="off">'
     return f"""<div class="switch">
-<label><input type="checkbox" role="switch" autocomplete="off"> {frame.text(switch.label)}</label>
+<label>{checkbox} {frame.text(switch.label)}</label>
 <div class="consequences">
 {draw.paragraph("violated", damage.violation, "✗")}
 <div class="sides"><div class="pictures">{figure(damage.files)}</div>

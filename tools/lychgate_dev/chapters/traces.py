@@ -141,15 +141,13 @@ def consequences(switch: Switch) -> Consequences:
         counterexample=broken_story(switch),
         shrunk=failure.get("steps", ()),
         error=failure.get("error", ""),
-        suite=_scenario(switch),
+        suite=_finding(switch),
     )
 
 
-def _scenario(switch: Switch) -> str:
-    """Say how the suite catches a switch. The test of the mutants requires exactly that."""
-    kind, scenario, effect = switch.mutant.notes["suite"].split()
+def _finding(switch: Switch) -> str:
+    """Say what the conformance suite finds in the chapter's story, and how a reader can see it."""
     return (
-        f"The conformance suite finds this gap in its scenario `{scenario}`, and reports the "
-        f"effect `{effect}`. To see the whole finding, run "
-        f"`lychgate conform --mutant {switch.name} --only {kind} --scenario {scenario}`."
+        f'The conformance suite plays this story on real files, and reports: "{switch.finding}" '
+        f"To see the whole finding, run `{switch.command}`."
     )
