@@ -41,7 +41,9 @@ def test_a_rejected_design_is_drawn_as_its_difference_from_the_correct_one(
     assert steps in buttons(page)
     html = page.read_text("utf-8")
     assert "Broken on purpose." in html and re.search("<del|Omit", html) and " is violated." in html
-    printed = re.findall(r"(?m)^ {0,2}(\d+)  (?:[\w.]+: )?(\w+)", capsys.readouterr().out)
+    out = capsys.readouterr().out
+    assert out.splitlines()[-1] in re.sub("<.*?>", "", html), "the page has the text's verdict"
+    printed = re.findall(r"(?m)^ {0,2}(\d+)  (?:[\w.]+: )?(\w+)", out)
     drawn = re.findall(r'<small>Step (\d+) of .*?"action">(\w+)', html)
     assert printed and printed == drawn, "the page numbers the steps as the text does"
 

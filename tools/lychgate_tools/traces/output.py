@@ -5,8 +5,6 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 
-from lychgate_tools.traces import draw
-from lychgate_tools.traces.trace import Trace
 from lychgate_tools.ui.errors import UserError
 from lychgate_tools.ui.terminal import colour, width
 
@@ -14,12 +12,8 @@ _WIDTH_MAX = 100
 _ASCII = str.maketrans({"→": "->", "✓": "ok", "✗": "X", "…": "...", "⚡": "!"})
 
 
-def write(trace: Trace, path: Path) -> None:
-    """Write a trace as one HTML file. Raise `UserError` if that fails."""
-    write_html(draw.page(trace), path)
-
-
 def write_html(html: str, path: Path) -> None:
+    """Write a page to a file. Raise `UserError` if that fails."""
     try:
         path.write_text(html, encoding="utf-8")
     except OSError as error:
