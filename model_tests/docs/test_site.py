@@ -9,6 +9,7 @@ import pkgutil
 import re
 from importlib import import_module
 from pathlib import Path
+from textwrap import dedent
 from typing import TYPE_CHECKING
 
 import pytest
@@ -87,9 +88,15 @@ def test_the_site_builds_without_a_warning_and_works(tmp_path: Path, tab: Page) 
     # Without a server, the search logs that it cannot load its excerpts, so it gets another tab.
     with tab.context.new_page() as unwatched:
         check_the_search(site, unwatched)
+        check_the_order_of_search_results(site, unwatched)
     check_the_links_to_the_puzzle(site, tab)
     check_the_table_of_guarantees(site, tab)
     check_that_no_label_is_faint(chapters()[0], site, tab)
+    check_that_back_and_a_link_restore_a_step(site, tab)
+    check_that_copied_code_is_whole(chapters()[0], site, tab)
+    for width in 390, 1280:
+        check_that_the_tab_key_skips_the_closed_menu(width, site, tab)
+    check_that_pictures_follow_the_theme_button(site, tab)
     for chapter in chapters()[:5]:  # The last chapter begins with two counterexamples instead.
         check_that_a_switch_is_in_view_at_once(chapter, site, tab)
     for chapter in chapters():
@@ -106,6 +113,75 @@ def check_the_search(site: Path, tab: Page) -> None:
     for word, page in pages.items():
         visit(tab, site / "search.html", f"?q={word}")
         tab.wait_for_selector(f'#search-results a[href*="{page}"]')
+
+
+def check_the_order_of_search_results(site: Path, tab: Page) -> None:
+    """A task leads to its guide first, and the title of a page to that page."""
+    first_results = {
+        "known failure": "how-to/backends",
+        "shard": "how-to/backends",
+        "claim": "how-to/backends",
+        "time limit": "how-to/backends",
+        "puzzle": "save-a-file",
+        "changelog": "reference/changelog",
+        "exit codes": "reference/exit-codes",
+    }
+    for words, page in first_results.items():
+        visit(tab, site / "search.html", f"?q={words}")
+        assert f"{page}.html" in str(tab.get_attribute("#search-results a", "href")), words
+
+
+def check_that_back_and_a_link_restore_a_step(site: Path, tab: Page) -> None:
+    """The address has the step and the switch, and keeps them at a click on a heading's anchor."""
+    chapter = site / "docs/explanation/how-it-works/3-compaction.html"
+    switch = tab.locator(".current > .switch [name=no-fsync-dir]")
+    visit(tab, chapter)
+    tab.click(".steps button:has-text('FsyncDir')")
+    switch.check()
+    assert tab.url.endswith("?step=4&on=no-fsync-dir")
+
+    tab.locator("#assumptions .headerlink").dispatch_event("click")
+    visit(tab, site / "lessons.html")
+    tab.go_back()
+    assert switch.is_checked()
+
+    visit(tab, chapter, "?on=no-fsync-dir&step=4")
+    assert switch.is_checked()
+
+
+def check_that_copied_code_is_whole(chapter: Chapter, site: Path, tab: Page) -> None:
+    """A selection of an excerpt has its indentation, and no line numbers."""
+    visit(tab, site / f"docs/explanation/how-it-works/{chapter.name}.html", "?step=1")
+    select = "(lines) => (getSelection().selectAllChildren(lines), getSelection().toString())"
+    shown = tab.locator(".current .lines").filter(visible=True).all()
+    for lines, excerpt in zip(shown, traces.story(chapter).steps[0].excerpts, strict=True):
+        assert lines.evaluate(select).rstrip() == dedent("\n".join(excerpt.lines))
+
+
+def check_that_the_tab_key_skips_the_closed_menu(width: int, site: Path, tab: Page) -> None:
+    """A few presses reach the switch, and the keyboard can still open the menu."""
+    resize(tab, width, 720)
+    visit(tab, site / "docs/explanation/how-it-works/1-append.html", f"?keys{width}")
+    reached = []
+    for _ in range(15):
+        tab.keyboard.press("Tab")
+        reached.append(tab.evaluate("document.activeElement.name"))
+    assert "no-fsync" in reached and reached[0] == "__navigation"
+
+    tab.press("#__navigation", "Space")
+    assert tab.is_visible(".sidebar-search")
+
+
+def check_that_pictures_follow_the_theme_button(site: Path, tab: Page) -> None:
+    """An SVG file takes its colours from the `color-scheme` of its `img`."""
+    resize(tab, 1280, 720)
+    visit(tab, site / "docs/explanation/how-it-works/README.html")
+    schemes = {}
+    for _ in range(3):  # The button goes through its three settings, and ends where it began.
+        tab.click(".theme-toggle-content button")
+        scheme = tab.locator("article img").evaluate("(it) => getComputedStyle(it).colorScheme")
+        schemes[tab.get_attribute("body", "data-theme")] = scheme
+    assert schemes == {"dark": "dark", "light": "light", "auto": "light dark"}
 
 
 def check_the_links_to_the_puzzle(site: Path, tab: Page) -> None:

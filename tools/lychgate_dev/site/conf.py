@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from pathlib import Path
 from typing import Any, ClassVar
 
 from pygments import token
@@ -32,6 +33,7 @@ _LIGHT, _DARK = (
 html_theme = "furo"
 html_theme_options = {"light_css_variables": _LIGHT, "dark_css_variables": _DARK}
 html_css_files = ["widgets.css"]
+html_search_scorer = str(Path(__file__).with_name("scorer.js"))
 html_copy_source = html_show_copyright = False
 
 

@@ -23,7 +23,7 @@ CALLS = "wfrd"
 """The letters stand for write, fsync of the file, rename, and fsync of the directory."""
 
 FILE = "save-a-file.html"
-ABOUT = "A program saves a file. Cut the power at any call, and see what is left."
+ABOUT = "In this puzzle, a program saves a file. Cut the power at any call, and see what is left."
 
 NEW_BIT, OLD_BIT, EMPTY_BIT, DAMAGED_BIT = 1, 2, 4, 8
 

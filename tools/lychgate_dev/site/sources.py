@@ -131,7 +131,7 @@ def _teaching_pages() -> dict[str, str]:
         "lessons.md": f"# Lessons\n\n{_ABOUT_LESSONS}\n{_directive('toctree', contents)}",
         "guarantees.md": f"# What your file system guarantees\n{table}",
         # The sidebar and the search read the Markdown, and the browser gets the template.
-        "save-a-file.md": f"# Can you save a file?\n\n{save_file.ABOUT}\n",
+        "save-a-file.md": f"# Puzzle: Can you save a file?\n\n{save_file.ABOUT}\n",
         "templates/save-a-file.html": "{% raw %}" + save_file.page() + "{% endraw %}",
     }
     for name, lesson in LESSONS.items():
