@@ -28,6 +28,8 @@ import pytest
 
 from lychgate import Disk, Queue, Registry
 from lychgate.backend import Backend
+from lychgate_conformance import Options, Target, run
+from lychgate_conformance.report.text import as_text
 from lychgate_core.dead_letters import DeadLetters
 from lychgate_tools.sql_server import PostgresServer
 from model_tests.harness.needs import needs_injector, needs_strace
@@ -364,6 +366,15 @@ def _behaviour(module: Path) -> str:
 def test_the_tutorial_on_the_five_protocols_builds_the_example(tmp_path: Path) -> None:
     built = _final_store("five-protocols.md", tmp_path)
     assert _behaviour(built) == _behaviour(ROOT / "conformance/examples/five_protocols.py")
+
+
+@pytest.mark.slow
+@pytest.mark.weekly
+@needs_injector
+@needs_strace
+def test_the_finished_store_of_that_tutorial_passes_a_whole_run() -> None:
+    report = run(Target("examples.five_protocols:Store"), Options())
+    assert report.exit_code == 0, as_text(report)
 
 
 def test_the_tutorial_on_the_five_protocols_quotes_the_specification_and_the_code() -> None:
