@@ -188,8 +188,8 @@ class SqlStore(SpecMachine):
         for attempts, task_id in enumerate(dead):
             backend.add_dead_task(task_id, None, ValueError(), "class", attempts)
         newest = backend.find_dead_task(dead[-1])
-        attempts = newest.attempts if newest else None
-        expect(attempts, len(dead) - 1, "find_dead_task returns a record with other attempts")
+        newest_attempts = newest.attempts if newest else None
+        expect(newest_attempts, len(dead) - 1, "find_dead_task returns another record")
 
         removed = random.choices([*ids, "unknown"], k=random.randint(0, 4))
         count = backend.remove_dead_tasks(iter(removed))
