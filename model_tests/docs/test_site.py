@@ -85,10 +85,12 @@ def test_the_site_builds_without_a_warning_and_works(tmp_path: Path, tab: Page) 
     assert dev(["site", str(site)]) == ExitCode.OK
     visit(tab, site / "source/spec/DeadLetter.tla.html")
     assert "MODULE DeadLetter" in tab.evaluate("document.querySelector('pre').innerText")
-    # Without a server, the search logs that it cannot load its excerpts, so it gets another tab.
+    # The theme's button writes to the console, and so does the search, which cannot load its
+    # excerpts without a server. So the two get another tab.
     with tab.context.new_page() as unwatched:
         check_the_search(site, unwatched)
         check_the_order_of_search_results(site, unwatched)
+        check_that_pictures_follow_the_theme_button(site, unwatched)
     check_the_links_to_the_puzzle(site, tab)
     check_the_table_of_guarantees(site, tab)
     check_that_no_label_is_faint(chapters()[0], site, tab)
@@ -96,7 +98,6 @@ def test_the_site_builds_without_a_warning_and_works(tmp_path: Path, tab: Page) 
     check_that_copied_code_is_whole(chapters()[0], site, tab)
     for width in 390, 1280:
         check_that_the_tab_key_skips_the_closed_menu(width, site, tab)
-    check_that_pictures_follow_the_theme_button(site, tab)
     for chapter in chapters()[:5]:  # The last chapter begins with two counterexamples instead.
         check_that_a_switch_is_in_view_at_once(chapter, site, tab)
     for chapter in chapters():
