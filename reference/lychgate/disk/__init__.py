@@ -1,4 +1,4 @@
-"""The disk backend wraps the protocols of `core/` in features, and adds no parameter to them.
+"""The disk backend wraps the protocols of `lychgate_core` in features, and adds no parameter.
 
 backend        has `Disk`, which checks the arguments and passes each call to one of the next two
 tasks          batches the fsyncs of waiting tasks, and adopts the logs of ended processes
