@@ -437,6 +437,7 @@ def test_pip_failures_are_one_line(monkeypatch: pytest.MonkeyPatch) -> None:
         ("/usr/bin/python: No module named pip\n", "no pip"),
         ("ERROR: an OSError: Failed to parse: http://ann:se/cret@127.0.0.1\n", "a proxy"),
         ("ERROR: an OSError: Failed to parse: 'ann:se' is not a valid host or port\n", "a proxy"),
+        ("ERROR: HTTP error 403 while getting http://ann:secret@127.0.0.1/x\n", "error 403"),
         ("Traceback …\n", "pip failed without giving a reason"),
     ]:
         monkeypatch.setattr(subprocess, "run", fails(stderr))
