@@ -127,10 +127,10 @@ def test_a_step_has_its_arguments_unless_they_only_repeat_its_actor() -> None:
         TraceState("Expire", "", parse_state("pc = [w1 |-> 0, w2 |-> 1]"), "(t2)"),
     )
     verdict = TlcVerdict(
-        "violates", "Ends", trace=states, loop_to=1, loop_action="Wake", loop_arguments="(w2)"
+        "violates", "Ends", trace=states, loop_to=1, loop_action="Wake", loop_arguments="(\x1b)"
     )
     text = _drawn("AtomicReplace", verdict)
-    for name in ("w1: Lock ", 'w1: Claim("w1",t2)', "Expire(t2)", "Wake(w2) loops back"):
+    for name in ("w1: Lock ", 'w1: Claim("w1",t2)', "Expire(t2)", r"Wake(\x1b) loops back"):
         assert name in text
 
 

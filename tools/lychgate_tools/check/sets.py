@@ -49,9 +49,8 @@ class Sets:
             return re.match(r"\{\s*[^\s}]", value) is not None
 
         if node.name == "..":
-            first, last = (
-                self._given(end) or end.name for end in map(self._expanded, node.operands)
-            )
+            ends = map(self._expanded, node.operands)
+            first, last = (self._given(end) or end.name for end in ends)
             return first.isdecimal() and last.isdecimal() and int(first) <= int(last)
         return node.name == "BOOLEAN" or (node.name == "$SetEnumerate" and bool(node.operands))
 
