@@ -167,14 +167,20 @@ def test_root_that_was_first_gives_its_log_to_the_owner_of_a_shared_directory(
     assert adopt(store, owner) == ["added"]
 
 
-def test_root_that_was_first_is_not_refused_if_it_cannot_give_its_log_away(home, monkeypatch):
+@pytest.mark.parametrize("capabilities", ["-chown", "-dac_override,-dac_read_search"])
+def test_root_that_was_first_keeps_a_log_that_it_cannot_share(home, capabilities):
     store = home / "store"
     assert adopt(store, ROOT) == []
-    share_with_group(store)
-    os.chown(store, SERVICE, -1)
-    monkeypatch.setattr(os, "fchown", refuse)
+    os.chown(store, SERVICE, ROOT)
+    store.chmod(0o770)
+    (store / LIVE).chmod(0o660)
 
-    add(store, ROOT, "added")
+    program = f"import lychgate; lychgate.Disk({str(store)!r}).add_task(1, task_id='added')"
+    command = ["setpriv", f"--bounding-set={capabilities}", "--inh-caps=-all", sys.executable]
+    subprocess.run([*command, "-c", program], check=True)
+
+    [log] = store.glob("deferred-0-*")
+    assert log.stat().st_uid == ROOT
     assert adopt(store, ROOT) == ["added"]
 
 
