@@ -142,6 +142,8 @@ def test_a_report_is_quoted_as_the_user_saw_it(tmp_path: Path) -> None:
     seen_of = {
         "\r\x1b[Kstep 1\r\x1b[Kstep 2\r\x1b[Ksaved": "saved",
         "50%\x1b[2K\x1b[1Gsaved\r": "saved",
+        "[ .. ] saved\r[ ok ]": "[ ok ] saved",
+        "working\r       \rsaved": "saved",
         "saving |\b/\bdone": "saving done",
         "saving 10%\x1b[3Ddone": "saving done",
         "saved\x1b[9G[ok]": "saved   [ok]",
