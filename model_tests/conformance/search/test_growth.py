@@ -84,7 +84,7 @@ def test_a_kind_needs_one_sweep_that_meets_the_compaction(hits: int, verdict: Ve
             results.append(result)
 
     _, kill, *_ = guarantees(backend.capabilities, options, results, is_out_of_time=True)
-    assert kill.verdict is verdict
+    assert kill.verdict is verdict and len(kill.off_target) == 2 - hits
     assert ("could not interrupt the compaction" in kill.reason) == (hits == 0)
 
 
