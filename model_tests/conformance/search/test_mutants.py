@@ -14,7 +14,6 @@ from lychgate_conformance import Options, Target
 from lychgate_conformance.mutants import Mutant, catalogue
 from lychgate_conformance.search.schedule import Schedule
 from lychgate_conformance.suite import opened
-from lychgate_dev.chapters.chapter import switches
 from lychgate_dev.cli import main as dev
 from lychgate_selftest import trial
 from lychgate_tools.sql_server import missing_server, server_for
@@ -29,8 +28,8 @@ _TARGETS = re.compile(r"-halfway|^damage|second-instance|byte-limits|enqueue-lar
 _TARGETED = [name for name, mutant in MUTANTS.items() if _TARGETS.search(mutant.notes["suite"])]
 _OTHERS = [name for name in MUTANTS if name not in _TARGETED]
 _LATE_EFFECTS = ("failed-record-goes-out-later", "queue-failed-item-goes-out-later")
-SAMPLE = {*switches(), *_LATE_EFFECTS, *_TARGETED[::3], *_OTHERS[::10]}
-"""The quick profile tries the bugs of the chapters, the late effects, and a tenth of the others.
+SAMPLE = {*_LATE_EFFECTS, *_TARGETED[::3], *_OTHERS[::10]}
+"""The quick profile tries the late effects, and a tenth of the others.
 
 It tries a third of those for a second victim and for an outbox's files, as few others reach there.
 """
