@@ -63,7 +63,7 @@ def interrupt(
         is_port_line = event == "line" and path.endswith(("posix.py", "os_fs.py"))
         # Python 3.15 reports the return of a lock's `__enter__`, but runs no handler there.
         is_entering = event == "c_return" and getattr(argument, "__name__") == "__enter__"
-        if event in events and "/reference/lychgate/" in path and not (is_port_line or is_entering):
+        if event in events and "/reference/lychgate" in path and not (is_port_line or is_entering):
             if next(seen) == place:
                 has_raised = True
                 raise Alarm
