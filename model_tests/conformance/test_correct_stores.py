@@ -36,7 +36,9 @@ def assert_passed(report: Report) -> None:
         ("lychgate_selftest.stores.unusual:OwnIds", "random-1"),
         ("lychgate_selftest.stores.unusual:Header", "add-dead"),
         ("lychgate_selftest.stores.unusual:WriterThread", "add-dead"),
-        ("lychgate_selftest.stores.unusual:OneByOne", "remove-large"),
+        pytest.param(
+            "lychgate_selftest.stores.unusual:OneByOne", "remove-large", marks=pytest.mark.weekly
+        ),
         ("lychgate_selftest.stores.unusual:TakesToRead", "dead:a | dead:b list | list"),
         ("lychgate_selftest.stores.remote:RemoteStore", "add-dead"),
         ("lychgate_selftest.stores.remote:RemoteStore", "task:a,task=opaque task:b"),

@@ -30,7 +30,7 @@ def test_the_engine_passes_random_calls_and_kills(backend: str, scenario: str) -
 
 @pytest.mark.slow
 @needs_strace
-@pytest.mark.parametrize("store", ["KeyValue", "Fifo"])
+@pytest.mark.parametrize("store", ["KeyValue", pytest.param("Fifo", marks=pytest.mark.weekly)])
 @pytest.mark.parametrize(
     "scenario", ["random-1", "remove-task", pytest.param("first-use", marks=pytest.mark.weekly)]
 )

@@ -220,10 +220,10 @@ class SeemsEmpty(Fifo):
 @pytest.mark.parametrize(
     ("store", "effects"),
     [
-        (Fifo, set()),
+        pytest.param(Fifo, set(), marks=pytest.mark.weekly),
         (Refusing, set()),
         (Cached, {"lost", "came-back"}),
-        (SeemsEmpty, {"lost"}),
+        pytest.param(SeemsEmpty, {"lost"}, marks=pytest.mark.weekly),
     ],
 )
 def test_a_queue_may_refuse_calls_after_an_error_but_not_go_wrong(store, effects):

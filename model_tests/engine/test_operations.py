@@ -243,6 +243,7 @@ def test_a_hundred_thousand_dead_tasks(
     assert added < 4096 and removed < 2 * size and small < 2 * size
 
 
+@pytest.mark.weekly
 def test_a_million_waiting_tasks(
     tmp_path: Path, record_property: Callable[[str, object], None]
 ) -> None:

@@ -43,7 +43,7 @@ def server_url(postgres: SqlServer, monkeypatch: pytest.MonkeyPatch) -> None:
     [
         ("calls", "random-1,swarm-1,swarm-2,retry,handoff,release,sweep"),
         ("kill", "task:a pending | dead:a |"),
-        ("error", "task:a pending | later:a |"),
+        pytest.param("error", "task:a pending | later:a |", marks=pytest.mark.weekly),
     ],
 )
 def test_a_real_queue_passes(queue: str, kind: str, scenario: str) -> None:

@@ -44,7 +44,7 @@ def path(sqlite_url: str) -> Path:
 
 @pytest.mark.parametrize(
     "seeds",
-    [range(30), pytest.param(range(30, 300), marks=pytest.mark.slow)],
+    [range(30), pytest.param(range(30, 300), marks=[pytest.mark.slow, pytest.mark.weekly])],
     ids=["few", "many"],
 )
 def test_drawn_orders_of_connections_forks_and_exits(path: Path, seeds: range) -> None:

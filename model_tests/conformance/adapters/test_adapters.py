@@ -23,7 +23,13 @@ def test_an_adapter_passes_random_calls(language: str, tmp_path: Path) -> None:
 @pytest.mark.slow
 @needs_strace
 @pytest.mark.parametrize("language", LANGUAGES)
-@pytest.mark.parametrize("scenario", ["task:a | done:a | done:a", "dead:a | drop:a | dead:b"])
+@pytest.mark.parametrize(
+    "scenario",
+    [
+        pytest.param("task:a | done:a | done:a", marks=pytest.mark.weekly),
+        "dead:a | drop:a | dead:b",
+    ],
+)
 def test_an_adapter_passes_every_interruption(language: str, scenario: str, tmp_path: Path) -> None:
     report = run(Target(adapter(language, tmp_path)), Options(scenario=scenario))
     assert report.exit_code == 0, as_text(report)

@@ -31,7 +31,7 @@ from model_tests.harness.programs import main
 if TYPE_CHECKING:
     from playwright.sync_api import Page
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.weekly]
 
 TLC, MACHINE, SUITE = range(3)
 SIGNS = {"passed": "+", "partly checked": "~", "not checked": "?", "FAILED": "F"}
@@ -164,9 +164,7 @@ def test_a_failure_of_disk_is_no_verdict_on_the_minimal_engine() -> None:
     ("bug", "protocol"),
     [
         ("lock-file-of-each-process", "Lock"),
-        pytest.param(
-            "close-deletes-the-lock", "Lock", marks=[pytest.mark.slow, pytest.mark.weekly]
-        ),
+        ("close-deletes-the-lock", "Lock"),
         ("remove-first", "Handoff"),
     ],
 )
