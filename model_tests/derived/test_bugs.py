@@ -44,7 +44,6 @@ def test_the_comparison_with_the_store_finds_a_bug(bug: Mutant) -> None:
         fail_each_step(call, errors)
 
 
-@pytest.mark.weekly
 def test_hypothesis_shrinks_a_failure_of_the_queue_to_a_few_steps() -> None:
     """This bug needs no fault and no special schedule, so the shrunk example has neither."""
     bug = catalogue()["delay-is-ignored"]
