@@ -27,7 +27,7 @@ from lychgate_conformance.suite import opened
 from lychgate_conformance.sweeps.scenarios import ScenarioSweep
 from lychgate_selftest.stores.segments import SEGMENT_BYTES, SEGMENTS_MAX, Segments
 from model_tests.conformance import small_stores
-from model_tests.harness.needs import needs_injector
+from model_tests.harness.needs import needs_injector, needs_strace
 
 pytestmark = needs_injector
 
@@ -86,6 +86,19 @@ def test_a_kind_needs_one_sweep_that_meets_the_compaction(hits: int, verdict: Ve
     _, kill, *_ = guarantees(backend.capabilities, options, results, is_out_of_time=True)
     assert kill.verdict is verdict and len(kill.off_target) == 2 - hits
     assert ("could not interrupt the compaction" in kill.reason) == (hits == 0)
+
+
+@needs_strace
+@needs_injector
+def test_a_bad_crash_state_does_not_show_that_a_sweep_has_met_its_compaction() -> None:
+    """The finding may be a known one, and the kind would then pass."""
+    deletion = frozenset([frozenset([Action.DELETE])])
+    sweep = ScenarioSweep(Kind.POWER_CUT, "growth", scenario("| task:a |"), compaction=deletion)
+    options = Options(["power-cut"])
+
+    with opened(Target(small_stores.ForgetsTheDirectory)) as backend:
+        result = explore(backend, begin(backend, sweep, options), lambda _: None, options)
+    assert result.failures and result.has_missed
 
 
 @pytest.mark.slow
