@@ -23,9 +23,10 @@ class Sets:
 
     def may_be_empty_constant(self, node: Expr) -> bool:
         """Return True if a set is the same in all states, and may have no element."""
-        return not self._reads_a_variable(node) and not self._has_an_element(node)
+        return not self.reads_a_variable(node) and not self._has_an_element(node)
 
-    def _reads_a_variable(self, start: Expr) -> bool:
+    def reads_a_variable(self, start: Expr) -> bool:
+        """Return True if an expression uses a variable, once the replacements have been made."""
         todo = [start]
         entered: set[str] = set()  # A definition may be recursive.
         while todo:
