@@ -57,7 +57,12 @@ class Sets:
 
     def _expanded(self, node: Expr) -> Expr:
         """Follow a name through definitions, until it has arguments or a value of its own."""
-        while not (node.operands or self._given(node)) and (definition := self._definition(node)):
+        entered = set()  # `Set <- [Module] Alias` may look like a cycle, as we ignore the module.
+        while not (node.operands or self._given(node) or node.uid in entered):
+            definition = self._definition(node)
+            if definition is None:
+                break
+            entered.add(node.uid)
             node = definition.body
         return node
 
