@@ -79,6 +79,16 @@ def test_a_coroutine_that_cannot_open_its_store_is_named():
         run(Target(fails), Options(["calls"], "add-task"))
 
 
+class WritesTimesLikeJavaScript(Fifo):
+    def push(self, text):
+        super().push(re.sub(r"\.0]$", "]", text))
+
+
+def test_a_whole_due_time_may_come_back_as_an_integer():
+    report = run(Target(WritesTimesLikeJavaScript), Options(["calls"], "task:a task:b done"))
+    assert report.exit_code == 0, as_text(report)
+
+
 class LastInFirstOut(SegmentQueue):
     def load(self):
         super().load()

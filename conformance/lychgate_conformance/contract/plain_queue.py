@@ -6,7 +6,6 @@ Such an item has no place, so it may come out at any time, but it must not get l
 
 from __future__ import annotations
 
-import json
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from typing import NamedTuple
@@ -15,7 +14,7 @@ from lychgate_conformance.contract.capabilities import Capabilities
 from lychgate_conformance.contract.linearizability import Call, Effect, Violation
 from lychgate_conformance.contract.records import Records
 from lychgate_conformance.contract.scenario import Json
-from lychgate_conformance.contract.tasks import Record, Tasks
+from lychgate_conformance.contract.tasks import Record, Tasks, body_of
 
 _NOWHERE = 0
 _ITEMS = Records("item", "push", "pop")
@@ -152,7 +151,7 @@ def _in_order(state: State) -> list[Item]:
 
 
 def _record(task: Json) -> Record:
-    return task["task_id"], json.dumps([task["task"], task["publish_at"]], sort_keys=True)
+    return task["task_id"], body_of(task)
 
 
 def _shown(call: Call) -> list[Record]:
